@@ -47,8 +47,8 @@ test-all: test .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok
 soak: $(VENV)/.dev ## Search for rare faults: MINUTES=60, ARGS="--only rounds"
 	@cd tests && ../$(PY) -m soak --minutes $(MINUTES) $(ARGS)
 
-clusters: $(VENV)/.dev ## Compare the doctor with Pacemaker's scheduler on drawn clusters: DRAWS=100, ARGS="--first 7"
-	@cd tests && PYTHONPATH=../layers/contract/src:../node_agent/src ../$(PY) -m agent.doctor.generated --draws $(DRAWS) $(ARGS)
+clusters: $(VENV)/.dev ## Compare the doctor with Pacemaker's scheduler on drawn clusters: DRAWS=100, SEED=7
+	@FIRST_DRAW=$(SEED) DRAWS=$(DRAWS) $(PY) -m pytest -q -n 2 tests/agent/doctor/test_doctor_generated.py $(ARGS)
 
 sim: $(VENV)/.dev ## Simulate clusters with random faults: SEEDS=1000, ARGS="--first 7"
 	@cd tests && ../$(PY) -m simulation --seeds $(SEEDS) --jobs 2 $(ARGS)

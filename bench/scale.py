@@ -120,7 +120,7 @@ def reading() -> float:
         )
         tags = [{"Key": "Name", "Value": "web-n1"}, {"Key": "eip-arbiter:cluster", "Value": "web"}]
         client.run_instances(
-            ImageId=client.describe_images()["Images"][0]["ImageId"],
+            ImageId="ami-12c6146b",
             MinCount=INSTANCES,
             MaxCount=INSTANCES,
             TagSpecifications=[{"ResourceType": "instance", "Tags": tags}],

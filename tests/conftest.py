@@ -6,6 +6,7 @@ scenes on a real cluster. `make test-all` runs them first, and then all others.
 
 from __future__ import annotations
 
+import os
 from itertools import groupby
 from pathlib import Path
 
@@ -24,6 +25,16 @@ def _folder(path: Path) -> str:
 
 def _only_quick(config: pytest.Config) -> bool:
     return bool(config.getoption("markexpr") == "quick")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Give each worker a session of its own.
+
+    Linux shares the processors among sessions first. Every daemon of a cluster and every function
+    has one, so in a common session the workers, which are their AWS, would starve.
+    """
+    if hasattr(config, "workerinput"):
+        os.setsid()
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

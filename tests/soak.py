@@ -62,7 +62,7 @@ def _promise_rounds(seed: int) -> tuple[Sequence[str], int]:
 
 
 def _clusters(seed: int) -> tuple[Sequence[str], int]:
-    return ("clusters", "DRAWS=100", f"ARGS=--first {seed}"), 100
+    return ("clusters", "DRAWS=50", f"SEED={seed}"), 50
 
 
 _WORLDS = cycle(("--nodes 2 --depth 5", "--nodes 3 --depth 4", "--nodes 2 --depth 6 --orders 0"))

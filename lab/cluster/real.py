@@ -26,8 +26,10 @@ if TYPE_CHECKING:
     from lab.cluster.protocol import AwsCut
     from lab.cluster.status import ClusterView
 
-_POLL_SECONDS, _BOOTING_SECONDS = 0.05, 0.5
-"""Each look takes a command on each node: clusters that boot side by side need the processor."""
+_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.05, 0.7
+_PAUSES_PER_LOOK = 8
+"""A look that runs `crm_mon` on each node costs more than the cluster does. So the pause after a
+look grows with what it took, and clusters side by side leave each other the processors."""
 
 
 class RealCluster:
@@ -71,6 +73,9 @@ class RealCluster:
         self._plugs = threading.RLock()
         shutil.rmtree(enclosure.STATE / "nodes", ignore_errors=True)
         self.token_ms = token_ms
+        self.longest_poll_seconds = _LONGEST_POLL_SECONDS
+        """Whoever measures times by waiting sets it to 0."""
+
         numbers = {name: node.number for name, node in self._nodes.items()}
         conf = config.corosync_conf(numbers, token_ms, quorum)
         cib = config.first_cib(
@@ -301,7 +306,7 @@ class RealCluster:
             return all(v is not None and v.dc and wanted <= set(v.online) for v in views)
 
         what = f"{' '.join(sorted(wanted))} online"
-        return self.wait_until(whole, what, seconds, every=_BOOTING_SECONDS)
+        return self.wait_until(whole, what, seconds)
 
     def wait_started(self, resource: str, *nodes: str, seconds: float = 60.0) -> float:
         """Wait until exactly these nodes say of themselves that they run the resource."""
@@ -313,20 +318,20 @@ class RealCluster:
         condition: Callable[[], bool],
         what: str,
         seconds: float = 30.0,
-        *,
-        every: float = _POLL_SECONDS,
     ) -> float:
-        """Wait for a condition and return the seconds that it took; it is looked at so often.
+        """Wait for a condition and return the seconds that it took.
 
         Raises:
             ClusterError: it did not come true in time; the message says `what` and the views.
         """
-        began = time.monotonic()
+        began = looked_at = time.monotonic()
         while not condition():
             if time.monotonic() - began > seconds:
                 views = "\n".join(f"  {name}: {self.view(name)}" for name in self._nodes)
                 raise ClusterError(f"not within {seconds} s: {what}\n{views}")
-            time.sleep(every)
+            pause = _PAUSES_PER_LOOK * (time.monotonic() - looked_at)
+            time.sleep(max(_POLL_SECONDS, min(pause, self.longest_poll_seconds)))
+            looked_at = time.monotonic()
         return time.monotonic() - began
 
     def save_logs(self, folder: Path) -> None:

@@ -94,6 +94,7 @@ class Trials:
     def __init__(self, place: Place, contender: Contender) -> None:
         self._place, self._contender = place, contender
         self._cluster, self._world = place.cluster, place.world
+        self._cluster.longest_poll_seconds = 0.0
         self._whole_since = time.monotonic()
 
     def monitor_cpu_seconds(self) -> float:

@@ -19,7 +19,7 @@ PUBLIC_PARAMETERS: Mapping[str, str] = {
         ("12", "arm64", "ami-1e749f67"),
     )
 }
-"""Public SSM parameters that templates may name, and the image of moto's that stands for each."""
+"""Public SSM parameters that templates may name, and the image that stands for each."""
 
 _RULE_RENAMED = {"CidrIp", "CidrIpv6", "SourceSecurityGroupId", "Description"}
 

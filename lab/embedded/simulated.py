@@ -7,6 +7,7 @@ DynamoDB's conditional writes atomic, as they are at AWS.
 from __future__ import annotations
 
 import collections
+import os
 import threading
 from typing import Any
 
@@ -14,6 +15,7 @@ from botocore.awsrequest import AWSPreparedRequest
 from botocore.compat import HTTPHeaders
 from moto.backends import get_backend
 from moto.core.botocore_stubber import BotocoreStubber
+from moto.core.model_instances import reset_model_data
 from moto.core.serialize import BaseJSONSerializer
 
 from lab.embedded.fidelity import corrects
@@ -31,6 +33,9 @@ SERVICES = {
     "sns": "sns",
     "sqs": "sqs",
 }
+
+# No image is ever booted. Moto would build hundreds at each reset, and search them for each node.
+os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"
 
 _locks: dict[str, threading.RLock] = collections.defaultdict(threading.RLock)
 _stubber = BotocoreStubber()
@@ -72,6 +77,7 @@ def reset() -> None:
         backends: Any = get_backend(service)  # type: ignore[call-overload]
         with lock_of(service):
             backends.reset()
+    reset_model_data()
 
 
 @corrects("conditional-writes-are-atomic")

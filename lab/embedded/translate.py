@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import copy
 import dataclasses
+import functools
 import json
 import logging
 import re
@@ -64,6 +65,12 @@ class Translation:
     code: Mapping[str, Code]
 
 
+@functools.lru_cache(maxsize=8)
+def _parsed(text: str) -> Any:
+    """Parsing takes longer than deploying, and the tests deploy one template a hundred times."""
+    return yaml_parse(text)
+
+
 def translate(
     path: Path, parameters: Mapping[str, str] | None = None, region: str = "eu-central-1"
 ) -> Translation:
@@ -73,7 +80,7 @@ def translate(
         TemplateError: The template, a parameter or one of the template's Rules forbids it; the
             message names every problem found at that stage.
     """
-    source = yaml_parse(path.read_text())
+    source = copy.deepcopy(_parsed(path.read_text()))
     values = parameter_values(source.get("Parameters", {}), parameters or {})
     check_rules(source.get("Rules", {}), values)
     code = _take_code(source, path.resolve().parent)

@@ -28,7 +28,7 @@ CLUSTER_TAG = "eip-arbiter:cluster"
 RESOURCE_TAG = "eip-arbiter:resource"
 PRIVATE_IP_INDEX_TAG = "eip-arbiter:private-ip-index"
 NODE_ROLE = "eip-arbiter-node"
-_IMAGE_ID = "ami-12c6146b"  # one that moto knows; it is never booted
+_IMAGE_ID = "ami-12c6146b"  # it is never booted
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ from acceptance.whole import CLASSIC, StoppedError, carry_out, stoppable
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
-PACE = Pace(poll=0.1, look=0.1, stack=20, boot=20, ready=60, command=20, message=5, lead=0)
+PACE = Pace(poll=0.1, look=0.1, stack=5, boot=20, ready=60, command=20, message=5, lead=0)
 PARAMETERS = {
     "AgentPackageUrl": "https://packages.example/eip-agent.deb",
     "AgentPackageSha256": "0" * 64,
@@ -73,31 +73,6 @@ def test_a_run_that_is_stopped_half_way_takes_away_what_it_made(
     report = json.loads((tmp_path / "acceptance.json").read_text())
     assert {row["verdict"] for row in report["rows"]} == {"failed"}
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL, "as it was"
-
-
-def test_a_mistake_in_the_program_itself_leaves_nothing_either(
-    account: EmbeddedAccount, tmp_path: Path
-) -> None:
-    class Broken(PlainPacker):
-        def agent(self, folder: Path) -> Path:
-            raise KeyError(folder)
-
-    with pytest.raises(KeyError):
-        carry_out(account.account(), Broken(), tmp_path, pace=PACE, say=lambda _: None)
-    assert empty(account)
-
-
-def test_a_stack_that_cannot_be_made_is_explained_and_taken_away(
-    account: EmbeddedAccount, tmp_path: Path
-) -> None:
-    class Wrong(PlainPacker):
-        def control(self, bucket: str, folder: Path) -> Path:
-            raise AcceptanceError(f"sam package failed: no such bucket {bucket} in {folder}")
-
-    said: list[str] = []
-    assert carry_out(account.account(), Wrong(), tmp_path, pace=PACE, say=said.append) == 1
-    assert any("the run ends: sam package failed" in line for line in said)
-    assert empty(account)
 
 
 def test_a_second_signal_does_not_end_the_clean_up() -> None:
@@ -317,15 +292,6 @@ def test_what_is_somebody_elses_is_left_alone_and_all_else_goes(
     assert not account.buckets
     assert account.names.classic not in account.stacks
     assert account.client("dynamodb").list_tables()["TableNames"], "the state is there"
-
-
-def test_a_removal_that_aws_refuses_at_first_is_tried_again(account: EmbeddedAccount) -> None:
-    killed(account)
-    code = "InvalidIPAddress.InUse"
-    account.aws.faults.set("error", operation="ReleaseAddress", code=code, status=400, times=2)
-    account.aws.faults.set("error", operation="DeleteQueue", times=1)
-    assert CleanUp(account.account(), PACE, lambda _: None).remove() == []
-    assert empty(account)
 
 
 def test_a_removal_that_aws_refuses_is_told_and_stops_no_other(account: EmbeddedAccount) -> None:

@@ -9,6 +9,8 @@ import pytest
 from agent.fakes import ME, PEER, PUBLIC_IP, FakeNode, wait_until
 from agent.starts import in_background, started
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_a_restart_of_the_agent_disturbs_nothing(node: FakeNode, number: int) -> None:

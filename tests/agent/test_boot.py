@@ -9,10 +9,13 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
+import pytest
 from agent.fakes import ROOT, FakeNode, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+pytestmark = pytest.mark.long
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
 

@@ -16,6 +16,8 @@ from eip_agent.doctor.break_glass import advise
 from eip_agent.remember.last_known import LastKnown
 from eip_contract.state_item import NO_PRIVATE_IP
 
+pytestmark = pytest.mark.long
+
 ASSOCIATE = (
     "aws ec2 associate-address --region eu-central-1 --allocation-id eipalloc-0123456789abcdef0 "
     "--allow-reassociation --network-interface-id eni-0aaaaaaaaaaaaaaa1 "

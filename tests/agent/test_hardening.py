@@ -15,8 +15,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
 from agent.fakes import ROOT, FakeNode
 from needs import needed
+
+pytestmark = pytest.mark.long
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
 ALERT = ROOT / "node_agent/alert/eip-agent-alert"

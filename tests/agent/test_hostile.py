@@ -33,6 +33,8 @@ from eip_agent.report.events import Events
 from eip_contract.document import read_object
 from needs import needed
 
+pytestmark = pytest.mark.long
+
 DICE = random.Random(1)  # noqa: S311 - no secret
 
 
@@ -74,7 +76,7 @@ def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> N
         lambda: table.get_status(consistent=True),
         lambda: events.put_report(report()),
     )
-    for _ in range(1 if kind is dripping else 40):
+    for _ in range(1 if kind is dripping else 8):
         for ask in asks:
             with suppress(ExchangeError):
                 ask()

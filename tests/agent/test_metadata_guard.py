@@ -12,6 +12,8 @@ import pytest
 from agent.fakes import ROOT
 from needs import needed
 
+pytestmark = pytest.mark.long
+
 GUARD = ROOT / "node_agent/guard/metadata-guard"
 UNIT = ROOT / "node_agent/systemd/eip-metadata-guard.service"
 NAMESPACE = f"eip-guard-{os.getpid()}"

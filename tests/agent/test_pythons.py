@@ -11,6 +11,8 @@ import pytest
 from agent.fakes import PARTS, RESOURCE_AGENT, ROOT, FakeNode, wait_until
 from pythons import interpreter
 
+pytestmark = pytest.mark.long
+
 OURS = f"{sys.version_info[0]}.{sys.version_info[1]}"
 VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")
 

@@ -8,6 +8,8 @@ import pytest
 from agent.fakes import ME, FakeNode, wait_until
 from agent.starts import started
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def node(node: FakeNode) -> FakeNode:

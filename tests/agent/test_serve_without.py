@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from agent.fakes import ME, PUBLIC_IP, FakeNode, wait_until
+
+pytestmark = pytest.mark.long
 
 
 def test_a_service_runs_without_its_address_and_is_not_stopped_for_want_of_it(

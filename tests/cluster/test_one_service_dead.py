@@ -58,11 +58,9 @@ def test_the_service_runs_on_the_survivor(
 ) -> None:
     cluster, site = place.cluster, scenes.site
     active, standby = scenes.active()
-    scenes.rest()
     kill(place, standby)
     cluster.power_off(active)
-    took = cluster.wait_until(lambda: site.running_on() == [standby], f"{standby} serves", 60)
-    print(f"it ran on {standby} {took:.1f} s after the power loss")  # noqa: T201 - for who measures
+    cluster.wait_until(lambda: site.running_on() == [standby], f"{standby} serves", 60)
     if at_its_address:  # a busy machine may move it later than the service may start without it
         cluster.wait_until(lambda: place.world.holder() == standby, "while that is dead", 30)
     since = site.running_since(standby)

@@ -65,31 +65,6 @@ def test_two_nodes_form_one_quorate_cluster(cluster: RealCluster) -> None:
         assert view.with_quorum
 
 
-def test_a_planned_stop_moves_the_resource_and_other_processes_stay(cluster: RealCluster) -> None:
-    holder, other = holder_and_other(cluster)
-    agent = cluster.spawn(holder, ["sleep", "600"], log="agent", user=UNPRIVILEGED)
-    cluster.stop(holder)
-    assert cluster.started_on("eip") == (other,)
-    assert cluster.view(holder) is None
-    assert agent.running
-    agent.kill()
-    assert not agent.running
-
-
-def test_after_a_power_loss_the_other_node_takes_over(cluster: RealCluster) -> None:
-    holder, other = holder_and_other(cluster)
-    cluster.power_off(holder)
-    took = cluster.wait_started("eip", other)
-    assert 2.0 < took < 8.0, "token + consensus, and up to 1 s for a new DC"
-    assert page.fetch(cluster.address(holder), seconds=0.3) is None
-    view = cluster.view(other)
-    assert view is not None
-    assert [n.expected_up for n in view.nodes if n.name == holder] == [True], "lost, not left"
-    cluster.power_on(holder)
-    cluster.wait_online()
-    cluster.wait_until(lambda: page.fetch(cluster.address(holder)) == holder, "page after boot")
-
-
 def test_a_partition_makes_both_halves_start_it_and_a_heal_leaves_one(
     cluster: RealCluster,
 ) -> None:

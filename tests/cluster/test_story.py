@@ -6,6 +6,7 @@ user, the classic two-node set-up. A scene that ends wrong says everything that 
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 
 import pytest
@@ -22,6 +23,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 def scenes() -> Iterator[Scenes]:
     """The stage, with a cluster on it that the scenes share one after the other."""
     with real_site(token_ms=1000) as site:
+        site = dataclasses.replace(site, rest_seconds=0.0)  # no time is measured here
         yield Scenes(site, Timeline(site.aws, site.world), outage_seconds=60.0)
 
 

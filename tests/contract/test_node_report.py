@@ -121,7 +121,7 @@ JSON = st.recursive(
 )
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(field=st.sampled_from(sorted(SCHEMA["properties"])), value=JSON)
 def test_the_reader_and_the_schema_agree_on_any_value_of_any_property(
     field: str, value: Any

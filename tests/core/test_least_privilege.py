@@ -16,6 +16,8 @@ from needs import needed
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
 EC2 = f"arn:aws:ec2:eu-central-1:{ACCOUNT}"
 MOVED = (

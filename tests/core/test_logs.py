@@ -15,6 +15,8 @@ from eip_contract.report import ResourceState
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 STOPPED = ResourceState("stopped", 0)
 RFC_3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")

@@ -20,6 +20,8 @@ from eip_contract.report import NodeReport
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 VIP = "10.99.0.10"
 DECLARED = f"eip-arbiter:route:{VIP}/32"
 

@@ -15,6 +15,8 @@ from eip_arbiter.operate.requests import RefusedError
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import PRIVATE_IP_INDEX_TAG
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def second(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Cluster:

@@ -18,6 +18,8 @@ from lab.embedded.intrinsics import TemplateError
 from lab.embedded.stack import Stack
 from lab.embedded.translate import translate
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 Update = Callable[..., Stack]
 

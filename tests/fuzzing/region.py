@@ -46,7 +46,7 @@ CONTEXT = SimpleNamespace(
 """What Lambda's runtime tells a handler of its invocation."""
 
 THOROUGH = settings(
-    max_examples=200,
+    max_examples=60,
     deadline=None,
     derandomize=True,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],

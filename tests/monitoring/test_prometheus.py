@@ -75,7 +75,7 @@ def test_every_alert_outlasts_a_failover_and_leads_to_the_runbook() -> None:
 def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """A real one that has scraped one agent once, and one alert of the rules."""
     needed("Debian's package prometheus", there=shutil.which("prometheus") is not None)
-    folder, now = tmp_path_factory.mktemp("prometheus"), time.time()
+    folder, now = tmp_path_factory.mktemp("prometheus"), int(time.time()) - 1
     alert = 'ALERTS{alertname="EipSplitView",alertstate="firing",cluster_id="web"} 1\n'
     text = export(folder).replace("# EOF", f"# TYPE ALERTS gauge\n{alert}# EOF")
     text = re.sub(r"(_timestamp_seconds\{.*\}) \d+", rf"\1 {now:.0f}", text)

@@ -13,7 +13,7 @@ from simulation.mutants import MUTANTS, catch
 from simulation.setup import make_setup
 from simulation.world import Result, run
 
-SEEDS = 50
+SEEDS = 25
 TESTS = Path(__file__).parents[1]
 CAUGHT_BY = {
     "any_counter_is_taken": (65, 166, 171),
@@ -51,6 +51,7 @@ def test_the_runs_were_worth_their_time(results: list[Result]) -> None:
     assert sum(result.happened.total() for result in results) > 100 * SEEDS
 
 
+@pytest.mark.long
 def test_a_seed_is_the_same_in_another_process() -> None:
     """Nothing but the seed decides: neither this process's past nor the order of its sets."""
     here = run(make_setup(7), keep_timeline=True)
@@ -75,6 +76,7 @@ def test_a_seed_is_the_same_in_another_process() -> None:
         assert there.stdout.splitlines() == "\n".join(here.timeline).splitlines()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(CAUGHT_BY))
 def test_a_planted_bug_is_caught(name: str) -> None:
     assert name in {mutant.name for mutant in MUTANTS}

@@ -30,6 +30,8 @@ from simulation.both_stores import (
     seen,
 )
 
+pytestmark = pytest.mark.long
+
 
 def test_a_line_waits_from_its_commit_until_it_was_told(
     subject: Subject, cluster_id: str, known: Snapshot

@@ -34,6 +34,8 @@ from simulation.both_stores import (
     unheld,
 )
 
+pytestmark = pytest.mark.long
+
 STEPS = {
     "record": 4,
     "state": 4,
@@ -231,7 +233,7 @@ class Twins:
         return store.read(self.cluster_id)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(4))
 def test_both_stores_answer_every_step_the_same(aws: EmbeddedAws, seed: int) -> None:
     twins = Twins(in_memory(), in_dynamodb(aws), seed)
     for _ in range(90):

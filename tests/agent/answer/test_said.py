@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from agent.fakes import FakeNode, wait_until
 from eip_agent.answer.shown import status_page
+
+pytestmark = pytest.mark.long
 
 
 def test_an_agent_tells_what_was_taken_and_since_when_it_fails(node: FakeNode) -> None:

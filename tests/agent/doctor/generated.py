@@ -1,4 +1,4 @@
-"""About a hundred CIBs of our own, drawn from what people configure, for two and three nodes.
+"""CIBs of our own, drawn from what people configure, for two and three nodes.
 
 Each draw is a cluster as documented, with up to four of the twists below. Nothing here knows what
 Pacemaker makes of them.

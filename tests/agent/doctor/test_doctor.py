@@ -9,11 +9,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from agent.doctor.doctor_samples import SAMPLES
 from agent.fakes import PEER, FakeNode
 from eip_agent.doctor.command import page
 from eip_agent.doctor.finding import exit_status, failure, note, ok, warning
 from needs import needed
+
+pytestmark = pytest.mark.long
 
 
 def test_the_exit_status_is_that_of_the_worst_finding() -> None:

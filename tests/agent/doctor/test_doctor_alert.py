@@ -6,6 +6,8 @@ import pytest
 from agent.doctor.clusters import ALERT, whole
 from agent.doctor.doctored import Doctored
 
+pytestmark = pytest.mark.long
+
 RECIPIENT = "<recipient id='r{2}' value='{0}'>{1}</recipient>"
 OFF = "<meta_attributes id='off'><nvpair id='o' name='enabled' value='false'/></meta_attributes>"
 SOCKET = "/run/eip-agent/agent.sock"

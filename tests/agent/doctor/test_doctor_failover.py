@@ -7,6 +7,8 @@ from agent.doctor.clusters import DEFAULTS, HERE_NOT, IN_GROUP, UNMANAGED, dummy
 from agent.doctor.doctored import Doctored, lines
 from agent.observe.cibs import ran
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
 def test_a_cluster_as_documented_has_nothing_to_do(doctored: Doctored, node: str) -> None:

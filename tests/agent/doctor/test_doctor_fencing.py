@@ -10,6 +10,8 @@ from agent.doctor.clusters import ours, whole
 from agent.doctor.doctored import Doctored, lines
 from eip_agent.doctor.finding import worst
 
+pytestmark = pytest.mark.long
+
 
 def options(text: str, *sets: str) -> str:
     """The cluster with more property sets; each is its id, score and options."""

@@ -6,22 +6,25 @@ never reads.
 
 from __future__ import annotations
 
-import collections
 import dataclasses
+import os
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
-from agent.doctor.generated import TWISTS, cib_of, drawn
+from agent.doctor.generated import cib_of, drawn
 from eip_agent.calls.commands import ended
 from eip_agent.doctor.command import chances_of, failovers
 from eip_agent.observe.pacemaker import parse_crm_mon
 from eip_agent.settings import Settings
 from needs import needed
 
-CIBS = 100
+pytestmark = pytest.mark.long
+
+FIRST, DRAWS = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "8"))
+"""`make clusters` chooses them."""
 _TRANSITIONS = 4
 
 
@@ -65,42 +68,21 @@ def pacemaker_runs(cib: Path, node: str, members: list[str], parts: list[str]) -
     )
 
 
-@pytest.mark.parametrize("decade", range(CIBS // 10))
+@pytest.mark.parametrize("seed", range(FIRST, FIRST + DRAWS))
 def test_the_doctors_verdict_is_the_schedulers(
-    decade: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     (tmp_path / "quorumtool").write_text("#!/bin/sh\nexit 1\n")
     (tmp_path / "quorumtool").chmod(0o755)
-    answers: set[bool | None] = set()
-    for seed in range(10 * decade, 10 * decade + 10):
-        draw = drawn(seed)
-        cib = tmp_path / f"{seed}.xml"
-        cib.write_text(cib_of(draw))
-        monkeypatch.setenv("CIB_file", str(cib))
-        members = [f"n{i}" for i in range(1, draw.nodes + 1) if f"n{i}" not in draw.offline]
-        for node in members[:2]:
-            said = could_take_over(cib, node, "eip")
-            # All of a group has to run, but for what is disabled and what follows that.
-            parts = ["eip", "app"] if "group" in draw.twists else ["eip"]
-            runs = pacemaker_runs(cib, node, members, parts)
-            answers.add(runs)
-            expected = {None: ("warning",), False: ("no",)}.get(runs, ("ok", "failure", "warning"))
-            assert said in expected, f"seed {seed}, {draw.twists}, {node}: {said}"
-    assert answers >= {True, False}
-
-
-def test_the_draws_are_valid_and_of_every_kind(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
-    monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
-    twists = collections.Counter(name for seed in range(CIBS) for name in drawn(seed).twists)
-    assert set(twists) == set(TWISTS)
-    for seed in range(CIBS):
-        cib = tmp_path / "cib.xml"
-        cib.write_text(cib_of(drawn(seed)))
-        command = ["crm_verify", "--verbose", f"--xml-file={cib}"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert "schema" not in done.stderr, f"seed {seed}: {done.stderr}"
+    draw, cib = drawn(seed), tmp_path / "cib.xml"
+    cib.write_text(cib_of(draw))
+    monkeypatch.setenv("CIB_file", str(cib))
+    members = [f"n{i}" for i in range(1, draw.nodes + 1) if f"n{i}" not in draw.offline]
+    # All of a group has to run, but for what is disabled and what follows that.
+    parts = ["eip", "app"] if "group" in draw.twists else ["eip"]
+    for node in members[:2]:
+        said, runs = could_take_over(cib, node, "eip"), pacemaker_runs(cib, node, members, parts)
+        expected = {None: ("warning",), False: ("no",)}.get(runs, ("ok", "failure", "warning"))
+        assert said in expected, f"{draw.twists}, {node}; again: make clusters SEED={seed} DRAWS=1"

@@ -16,6 +16,8 @@ from agent.doctor.clusters import (
 )
 from agent.doctor.doctored import Doctored, lines
 
+pytestmark = pytest.mark.long
+
 OP_DEFAULTS = (
     "<op_defaults><meta_attributes id='{0}'><rule id='{0}-r' boolean-op='and' score='INFINITY'>"
     "<op_expression id='{0}-e' name='{1}'/></rule><nvpair id='{0}-t' name='timeout' value='{2}'/>"

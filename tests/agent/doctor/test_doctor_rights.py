@@ -6,6 +6,8 @@ import pytest
 from agent.doctor.clusters import HERE_NOT, whole
 from agent.doctor.doctored import Doctored, lines
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(
     ("more", "noticed"),

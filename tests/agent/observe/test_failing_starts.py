@@ -7,6 +7,8 @@ from agent.observe.cib_files import APP_WITH_DB, EIP, Files
 from agent.observe.cibs import cib, clone, group, primitive, ran
 from eip_agent.remember.sight import Chance
 
+pytestmark = pytest.mark.long
+
 OFTEN = dict.fromkeys(("n1", "n2"), "fail-count-db#start_0=57 last-failure-db#start_0=1700000000")
 
 

@@ -7,6 +7,8 @@ from agent.observe.cib_files import EIP, FENCING, Files, votes
 from agent.observe.cibs import cib, primitive, ran
 from eip_agent.remember.sight import Chance
 
+pytestmark = pytest.mark.long
+
 
 def device(hosts: str = "n1 n2", meta: str = "", name: str = "fence") -> str:
     """A fencing device; without hosts it has to be asked whom it fences."""

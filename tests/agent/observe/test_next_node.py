@@ -13,6 +13,8 @@ from agent.observe.cibs import cib, clone, group, primitive, ran
 from eip_agent.remember.sight import Chance
 from needs import needed
 
+pytestmark = pytest.mark.long
+
 MAJORITY = votes(1, 1, 1, quorum=2)
 PREFERS = "".join(
     f"<rsc_location id='l{node}' rsc='eip' node='{node}' score='{score}'/>"

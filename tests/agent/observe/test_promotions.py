@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from agent.observe.cib_files import EIP, NOT_HERE, Files
 from agent.observe.cibs import cib, clone, primitive, ran
 from eip_agent.remember.sight import Chance
+
+pytestmark = pytest.mark.long
 
 DB = clone(primitive("db", kind="Stateful"), "promotable=true")
 ONLY = DB.replace(

@@ -7,6 +7,8 @@ from agent.observe.cib_files import APP_WITH_DB, EIP, FENCING, NOT_HERE, STOPPED
 from agent.observe.cibs import cib, group, primitive, ran
 from eip_agent.remember.sight import Chance
 
+pytestmark = pytest.mark.long
+
 
 def location(resource: str, inside: str, more: str = "") -> str:
     return f"<rsc_location id='l-{resource}' rsc='{resource}' {more}>{inside}</rsc_location>"

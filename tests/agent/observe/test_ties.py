@@ -6,6 +6,8 @@ import pytest
 from agent.observe.cib_files import NOT_HERE, Files
 from agent.observe.cibs import cib, clone, group, primitive, ran
 
+pytestmark = pytest.mark.long
+
 COLOCATED = "<rsc_colocation id='co' {}/>"
 SET = (
     "<rsc_colocation id='co' score='INFINITY'><resource_set id='s' sequential='true'>"

@@ -25,6 +25,8 @@ from eip_contract.report import DETAIL_TYPE, ResourceState
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 EVENTS = Path(__file__).parents[3] / "events"
 Event = dict[str, Any]
 Phone = Callable[[str], str]
@@ -174,7 +176,8 @@ def test_a_standby_that_claims_and_is_calm_by_turns_is_told_of_each_five_minutes
     talking.settle_on_n1(cluster)
     challenges = 0
     while len(told(bus, cluster)) < 2:
-        talking.hear(cluster.claims("n2"), after_seconds=2)
+        talking.hear(cluster.runs("n1"), after_seconds=60)
+        talking.hear(cluster.claims("n2"))
         talking.hear(cluster.runs("n1", lost=("n2",)))
         talking.hear(cluster.stands_by("n2"))
         challenges += 1

@@ -18,6 +18,8 @@ from eip_contract.report import NodeReport
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 Step = Callable[[], object]
 Timed = tuple[float, NodeReport]
 """A report, and how many seconds after what came before it."""

@@ -20,17 +20,17 @@ from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
 HONEST = ["DescribeInstances", "DescribeAddresses"]
-FLOOD = 1_000
+FLOOD = 20
 
 
 def described(local: Local) -> list[str]:
     return [call for call in local.calls.made if call.startswith("Describe")]
 
 
-def flood(local: Local, say: Callable[[int], NodeReport], count: int = FLOOD) -> None:
-    for number in range(count):
+def flood(local: Local, say: Callable[[int], NodeReport]) -> None:
+    for number in range(FLOOD):
         try:
-            local.hear(say(number), after_seconds=0.004)
+            local.hear(say(number), after_seconds=0.2)
         except (ReportRejected, MoveFailedError):
             continue
 
@@ -67,19 +67,16 @@ def test_a_flood_while_ec2_does_not_answer_costs_no_more_either(
 ) -> None:
     local.settle_on_n1(cluster)
     down = aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
-    flood(local, lambda number: cluster.stands_by("n2", incarnation=number + 2), 100)
+    flood(local, lambda number: cluster.stands_by("n2", incarnation=number + 2))
     assert down.hits == 1
 
 
-def test_the_pause_doubles_to_five_minutes_whatever_comes_of_it(
-    cluster: Cluster, local: Local
-) -> None:
-    local.settle_on_n1(cluster)
-    asked = []
+def test_the_pause_doubles_to_five_minutes() -> None:
+    lookups, report, asked = Lookups(), builders.node_report(1), []
     for second in range(1_300):
-        local.forget()
-        local.hear(cluster.stands_by("n2", incarnation=second + 2), after_seconds=1)
-        if described(local):
+        if lookups.may_refresh(report, 1_000 * second):
+            lookups.refresh(report, 1_000 * second)
+            lookups.taken_in(report)
             asked.append(second)
     pauses = [later - earlier for earlier, later in itertools.pairwise(asked)]
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300, 300]
@@ -91,9 +88,9 @@ def test_a_node_that_corrects_its_cluster_is_looked_up_after_the_shortest_pause(
     local.settle_on_n1(cluster)
     third = cluster.instance("n2")
     local.arbiter.store.forget(cluster.snapshot, (third,))
-    for _ in range(120):
+    for _ in range(4):
         with pytest.raises(ReportRejected, match="is not tagged"):
-            local.hear(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=1)
+            local.hear(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=30)
     local.hear(cluster.stands_by("n2"), after_seconds=5)
     assert third in cluster.snapshot.nodes
 

@@ -47,6 +47,7 @@ def test_ec2_asks_for_a_longer_pause_than_there_is_and_the_move_is_told_as_faile
     assert "was not moved" in str(local.told)
 
 
+@pytest.mark.long
 def test_an_answer_that_takes_four_seconds_is_waited_for(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
@@ -58,6 +59,7 @@ def test_an_answer_that_takes_four_seconds_is_waited_for(
     assert moved_once_to(cluster, "n2", since)
 
 
+@pytest.mark.long
 def test_ec2_is_silent_and_the_function_lives_to_say_that_nothing_was_moved(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from core.arbitrate.moving import after_the_deadline
 from core.harness import Cluster
 from core.local import Local
@@ -13,6 +14,8 @@ from eip_arbiter.decision.snapshot import Phase
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.faults import Fault
+
+pytestmark = pytest.mark.long
 
 
 class BehindOnce:

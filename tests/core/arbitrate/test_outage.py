@@ -12,6 +12,8 @@ from eip_contract.report import ReportRejected
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.faults import Mode
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("mode", ["throttle", "refuse", "error"])
 def test_without_its_table_a_report_fails_and_is_a_dead_letter(

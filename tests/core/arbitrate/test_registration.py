@@ -130,7 +130,7 @@ class TestAnElasticIpOfTheNodesOwn:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1", incarnation=2))
         assert all(not node.own_elastic_ips for node in cluster.snapshot.nodes.values())
-        image = ec2.describe_images(Owners=["amazon"])["Images"][0]["ImageId"]
+        image = "ami-12c6146b"
         (zone, *_) = ec2.describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])[
             "Subnets"
         ]

@@ -17,6 +17,8 @@ from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.runtime import Invocation
 from lab.embedded.world import CLUSTER_TAG, World
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[3]
 
 REJECTED = sorted((ROOT / "events" / "rejected").glob("*.json"))

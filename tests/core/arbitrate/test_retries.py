@@ -17,6 +17,8 @@ from eip_contract.report import ReportRejected
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 CLIENTS_ATTEMPTS = 2
 

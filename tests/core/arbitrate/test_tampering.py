@@ -17,6 +17,8 @@ from eip_contract.report import NodeReport, ReportRejected
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.tampering import Tampering
 
+pytestmark = pytest.mark.long
+
 Sent = tuple[float, NodeReport]
 """When a node sent a report, in seconds, and the report."""
 

@@ -19,6 +19,8 @@ from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, read_
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
 def test_what_is_no_whole_number_is_told_with_its_value(value: str) -> None:

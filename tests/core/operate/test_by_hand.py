@@ -14,6 +14,8 @@ from core.local import Local
 from eip_contract.report import ResourceState
 from needs import needed
 
+pytestmark = pytest.mark.long
+
 
 def ask(cluster: Cluster, **more: Any) -> dict[str, Any]:
     return cluster.operate("break-glass", **{"target": "n2", **more})

@@ -19,6 +19,8 @@ from eip_arbiter.settings import EC2_LOOK_CALL_MS
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 class TestDoctor:
     def ill(self, inspection: Inspection, cluster: Cluster) -> dict[str, str]:

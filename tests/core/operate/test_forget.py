@@ -12,6 +12,8 @@ from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
 from eip_contract.report import NodeReport, ReportRejected
 
+pytestmark = pytest.mark.long
+
 MOST = 2**53 - 1
 
 

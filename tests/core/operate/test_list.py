@@ -18,6 +18,8 @@ from eip_arbiter.operate.listing import USUAL_CLUSTERS
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 NAMES = [f"c{number:03d}" for number in range(300)]
 
 

@@ -7,7 +7,10 @@ import re
 from pathlib import Path
 from typing import Any
 
+import pytest
 from core.harness import Cluster
+
+pytestmark = pytest.mark.long
 
 PAGE = Path(__file__).parents[3] / "docs" / "operate.md"
 

@@ -12,6 +12,8 @@ from core.local import Local
 from eip_arbiter.operate.operations import operate
 from eip_arbiter.operate.requests import TRIES, RefusedError
 
+pytestmark = pytest.mark.long
+
 
 class BusyStore:
     """The shipped store, whose next writes each come after one of somebody else's."""

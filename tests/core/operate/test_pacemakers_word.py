@@ -11,6 +11,8 @@ from core.local import Local
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
 
+pytestmark = pytest.mark.long
+
 BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
 BANNED = {"could_run": False, "next_node": "", "why_not": BAN}
 UNASKED = {"could_run": None, "next_node": None}

@@ -12,6 +12,8 @@ from eip_arbiter.decision.transition import REMEMBERED_ORDERS
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 def failover(cluster: Cluster, target: str, request_id: str, **more: Any) -> dict[str, Any]:
     return cluster.operate("failover", target=target, request_id=request_id, **more)

@@ -8,6 +8,8 @@ import pytest
 from core.harness import Cluster
 from eip_arbiter.arbitrate.narrating import EVERY_RESOURCE
 
+pytestmark = pytest.mark.long
+
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 
 

@@ -17,6 +17,8 @@ from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 PROBE = Path(__file__).parents[3] / "examples/probe/function/handler.py"
 REFUSED = "203.0.113.1:443: Connection refused"
 

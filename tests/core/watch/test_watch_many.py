@@ -20,6 +20,8 @@ from eip_arbiter.watch.watching import IN_TURN, STUCK_MS, _in_turn, _is_moving
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 def test_a_cluster_of_another_stack_is_left_alone(watched: Watched, new_cluster: Any) -> None:
     other = new_cluster()

@@ -11,6 +11,8 @@ from eip_arbiter.watch.levels import Levels
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
+pytestmark = pytest.mark.long
+
 HOUR = 3600
 
 

@@ -19,6 +19,8 @@ from eip_contract.report import ReportRejected, ResourceState
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG, PRIVATE_IP_INDEX_TAG, RESOURCE_TAG
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def ec2(aws: EmbeddedAws) -> Any:

@@ -36,7 +36,7 @@ ROOT = Path(__file__).parents[3]
 PHONE, DESK = (390, 844), (1400, 900)
 HOSTILE = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
-pytestmark = [pytest.mark.browser, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.browser, pytest.mark.timeout(180)]
 
 
 def eventually(look: Callable[[], Any], seconds: float = 40) -> Any:

@@ -22,6 +22,8 @@ from eip_arbiter.widget.board import DESCRIPTION, Board
 from lab.embedded.cloud import EmbeddedAws
 from lab.widget_page import ACTION, cleaned
 
+pytestmark = pytest.mark.long
+
 HOSTILE = "<img src=x onerror=alert(1)>&amp;\"'"
 
 
