@@ -1,8 +1,7 @@
 """`make soak MINUTES=60`: what finds rare things, for as long as one likes.
 
-Run from `tests/`. Each part gets a share of the time and goes on from the seed where it stopped, in
-batches that are commands of their own. What fails is named with the command that shows it again.
-Exits with 1 if anything failed.
+Run from `tests/`. The parts take turns by their shares of the time, in batches that are commands of
+their own. What fails is named with the command that shows it again. Exits with 1 if anything did.
 """
 
 # ruff: noqa: T201 - a command speaks to its terminal
@@ -10,9 +9,11 @@ Exits with 1 if anything failed.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -25,8 +26,9 @@ from pathlib import Path
 from pythons import interpreter
 
 ROOT = Path(__file__).parents[1]
-TELLING = re.compile(r"^seed \d+: |VIOLA|again: |differs|Error|error:|^make.*\*\*\*")
-"""Lines of a failed batch that say what was wrong, or how to see it again."""
+FINDING = re.compile(r"^seed \d+: |VIOLA|again: make (?!.*\{)")
+"""Lines that name a finding, or how to see it again."""
+ENOUGH_FAILURES = 5
 LONGEST_BATCH_SECONDS = 1_800.0
 """After that a batch hangs, which is a failure as well."""
 
@@ -42,14 +44,14 @@ class Part:
     name: str
     share: float
     batch: Callable[[int], tuple[Sequence[str], int]]
-    needs_root: bool = False
+    needs_cluster: bool = False
     done: int = 0
     seconds: float = 0.0
     failed: list[str] = field(default_factory=list)
 
 
 def _simulation(seed: int) -> tuple[Sequence[str], int]:
-    return ("sim", "SEEDS=400", f"ARGS=--quiet --first {seed}"), 400
+    return ("sim", "SEEDS=200", f"ARGS=--quiet --first {seed}"), 200
 
 
 def _fault_rounds(seed: int) -> tuple[Sequence[str], int]:
@@ -90,33 +92,36 @@ def parts() -> list[Part]:
     """All parts, with their shares of the time."""
     return [
         Part("simulated seeds", 0.35, _simulation),
-        Part("fault rounds of ten", 0.25, _fault_rounds, needs_root=True),
-        Part("promise rounds of ten", 0.15, _promise_rounds, needs_root=True),
-        Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters),
+        Part("fault rounds of ten", 0.25, _fault_rounds, needs_cluster=True),
+        Part("promise rounds of ten", 0.15, _promise_rounds, needs_cluster=True),
+        Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters, needs_cluster=True),
         Part("explorations", 0.05, _exploration),
         Part("rounds of 20,000 hostile inputs", 0.05, _hostile_input),
-        Part("other distributions", 0.10, _distributions, needs_root=True),
+        Part("checks of the specification", 0.02, lambda _: (("spec",), 1), needs_cluster=True),
+        Part("other distributions", 0.08, _distributions, needs_cluster=True),
     ]
 
 
-def play(part: Part, seed: int, seconds: float) -> None:
-    """Carry out batches until the time is over; one that has begun is not cut off."""
-    began = time.monotonic()
-    while (gone := time.monotonic() - began) < seconds:
-        words, size = part.batch(seed + part.done)
-        command = shlex.join(["make", *words])
-        print(f"{part.name}: {gone / 60:.0f} of {seconds / 60:.0f} min: {command}", flush=True)
-        status, output = _carried_out(words)
+def play(part: Part, seed: int, seconds_left: float) -> None:
+    """Carry out the part's next batch. One that the end of the time cuts off is not counted."""
+    words, size = part.batch(seed + part.done)
+    command, began = shlex.join(["make", *words]), time.monotonic()
+    print(f"{seconds_left / 60:.0f} min left: {command}", flush=True)
+    status, output = _carried_out(words, min(seconds_left, LONGEST_BATCH_SECONDS))
+    part.seconds += time.monotonic() - began
+    lines = output.splitlines()
+    found = [line for line in lines if FINDING.search(line)]
+    if status is None and seconds_left > LONGEST_BATCH_SECONDS:
+        found.append(f"it did not end within {LONGEST_BATCH_SECONDS:.0f} s")
+    if status is not None or found:
         part.done += size
-        if status:
-            said = [line for line in output.splitlines() if TELLING.search(line)]
-            part.failed.append("\n    ".join([command, *(said or output.splitlines())[-6:]]))
-            print(f"  FAILED: {part.failed[-1]}", flush=True)
-    part.seconds = time.monotonic() - began
+    if status or found:
+        part.failed.append("\n    ".join([command, *(found or lines[-6:])]))
+        print(f"  FAILED: {part.failed[-1]}", flush=True)
 
 
-def _carried_out(words: Sequence[str]) -> tuple[int, str]:
-    """The status and the output of `make`; what hangs is ended with all its processes."""
+def _carried_out(words: Sequence[str], seconds: float) -> tuple[int | None, str]:
+    """The status and the output of `make`; None where it had to be ended after so long."""
     process = subprocess.Popen(
         ["make", "--no-print-directory", *words],
         cwd=ROOT,
@@ -126,13 +131,13 @@ def _carried_out(words: Sequence[str]) -> tuple[int, str]:
         start_new_session=True,
     )
     try:
-        output, _ = process.communicate(timeout=LONGEST_BATCH_SECONDS)
+        output, _ = process.communicate(timeout=seconds)
     except BaseException as error:
         os.killpg(process.pid, signal.SIGTERM)
         output, _ = process.communicate()
         if not isinstance(error, subprocess.TimeoutExpired):
             raise
-        return 1, f"{output}\nError: it did not end within {LONGEST_BATCH_SECONDS:.0f} s"
+        return None, output
     return process.returncode, output
 
 
@@ -140,27 +145,34 @@ def main() -> int:
     """Runs the command line and returns its exit status."""
     parser = argparse.ArgumentParser(prog="make soak", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--minutes", type=float, default=60.0, help="for all parts together")
-    today = int(time.time() // 86_400) * 10_000
+    today = int(time.time() // 86_400) * 1_000_000
     parser.add_argument("--seed", type=int, default=today, help="the first one; others each day")
     parser.add_argument("--only", default="", help="parts whose name has this in it")
     arguments = parser.parse_args()
     chosen = [part for part in parts() if arguments.only in part.name]
-    can_run = [part for part in chosen if os.geteuid() == 0 or not part.needs_root]
-    whole = sum(part.share for part in can_run)
-    for part in can_run:
-        play(part, arguments.seed, 60 * arguments.minutes * part.share / whole)
+    if not chosen:
+        parser.error(f"--only matches none of: {', '.join(part.name for part in parts())}")
+    has_cluster = os.geteuid() == 0 and shutil.which("crm_simulate") is not None
+    can_run = [part for part in chosen if has_cluster or not part.needs_cluster]
+    end = time.monotonic() + 60 * arguments.minutes
+    with contextlib.suppress(KeyboardInterrupt):  # what was found so far is still told
+        while (left := end - time.monotonic()) > 0 and (
+            going := [part for part in can_run if len(part.failed) < ENOUGH_FAILURES]
+        ):
+            play(min(going, key=lambda part: part.seconds / part.share), arguments.seed, left)
     print(f"\nfrom seed {arguments.seed}:")
     for part in chosen:
-        if part not in can_run:
-            print(f"  {part.name}: not run, needs root")
-            continue
-        verdict = f"{len(part.failed)} FAILED" if part.failed else "nothing found"
-        print(f"  {part.done} {part.name} in {part.seconds / 60:.0f} min: {verdict}")
+        if part.done:
+            verdict = f"{len(part.failed)} FAILED" if part.failed else "nothing found"
+            print(f"  {part.name}: {part.done} in {part.seconds / 60:.0f} min, {verdict}")
+        else:
+            why = "no time was left" if part in can_run else "needs root and `make packages`"
+            print(f"  {part.name}: not run, {why}")
     again = [failure for part in can_run for failure in part.failed]
     print(
         "\n".join(["", "See them again:", *(f"  {failure}" for failure in again)] if again else [])
     )
-    return 1 if again else 0
+    return 1 if again or not any(part.done for part in chosen) else 0
 
 
 if __name__ == "__main__":

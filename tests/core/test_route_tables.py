@@ -16,6 +16,8 @@ from eip_arbiter.ports import MoveFailedError
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 VIP = "10.99.0.10"
 DECLARED = f"eip-arbiter:route:{VIP}/32"
 

@@ -328,3 +328,9 @@ def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
     last = {PEER: (1, 1)} if known is None else {ME: known}
     s = sight(status=dataclasses.replace(status(), last_reports=last), status_at=read_at)
     assert is_unheard(s, report(), taken_at=100.0) is unheard
+
+
+def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
+    """Pacemaker may have started it since, and `stopped` would give its address away."""
+    assert resource_state(sight(), "eip") == "stopped"
+    assert resource_state(sight(pacemaker_trouble="crm_mon hangs"), "eip") == "unknown"

@@ -44,6 +44,7 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
     pacemaker, watch = losses()
     s = lost(links={2: True}, pacemaker=view)
     for now in range(20, 32):
+        assert bool(pacemaker.asked) == (now > 21), "one read of the state is not enough"
         watch.step(dataclasses.replace(s, now=float(now), status_at=float(now)))
     assert pacemaker.asked == ["--refresh --resource eip --node n1"] * 2
     pacemaker.asked.clear()

@@ -54,3 +54,13 @@ def test_a_new_order_is_looked_at_at_once() -> None:
         state.take(dataclasses.replace(status(ME), addresses={"eip": ordered}), began)
         assert board.order_wake.is_set() == (began == 2.0)
         board.order_wake.clear()
+
+
+@pytest.mark.parametrize(("late", "heard_at"), [(frozenset(), 20.0), (frozenset({PEER}), 10.0)])
+def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float) -> None:
+    words: Any = SimpleNamespace(load=lambda _now: {})
+    board = Board("n1", ME, words, quiet)
+    state = State(board, Settings(cluster_id="web"), quiet)
+    state.take(status(), 10.0)
+    state.take(dataclasses.replace(status(), last_reports={PEER: (1, 6)}, late=late), 20.0)
+    assert board.sight().advanced_at[PEER] == heard_at

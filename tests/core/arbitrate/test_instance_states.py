@@ -14,6 +14,8 @@ from core.observed import dead_letters, rules
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.runtime import Invocation
 
+pytestmark = pytest.mark.long
+
 
 def ec2_says(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
     """Brings an instance into the last state; gives what heard of it, in the order of `states`."""

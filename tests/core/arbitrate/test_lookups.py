@@ -19,6 +19,8 @@ from eip_contract.report import NodeReport, ReportRejected
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
+pytestmark = pytest.mark.long
+
 HONEST = ["DescribeInstances", "DescribeAddresses"]
 FLOOD = 20
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from core.arbitrate.moving import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
 from core.harness import Cluster
 from core.local import Local

@@ -21,6 +21,8 @@ from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, read_
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
+pytestmark = pytest.mark.long
+
 
 def tag(aws: EmbeddedAws, resource: str, name: str, value: str) -> None:
     aws.client("ec2", "looks").create_tags(

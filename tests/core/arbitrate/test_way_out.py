@@ -16,6 +16,8 @@ from eip_arbiter.ports import NOT_FREE, Association, MoveFailedError
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 NODE = replace(builders.node(2, None), private_ips=("10.0.0.2",))
 MOVED = Address(
     *("eip", "eipalloc-1", "203.0.113.1"),

@@ -82,3 +82,15 @@ class TestR072SplitBrain:
         decision = decided(snapshot(at=address(refusal=Refusal(N2, NOW - 9_000))))
         assert isinstance(decision, Note)
         assert decision.refusal is None
+
+
+def test_what_the_holder_said_before_its_grant_answers_no_challenge() -> None:
+    granted = address(changed_at_ms=NOW - 1_000)
+    before, after = (snapshot(holding(ago_ms=ms), claiming(), at=granted) for ms in (1_500, 500))
+    assert (decided(before).rule, decided(after).rule) == ("R999", "R072")
+
+
+def test_drift_is_not_repaired_for_a_holder_that_owes_an_answer() -> None:
+    """It may be dead, and the repair would keep the claimant waiting."""
+    holder = holding(ago_ms=2_000, public_ips=())
+    assert decided(snapshot(holder, claiming(alarm_ms=1_000))).rule == "R999"

@@ -94,3 +94,7 @@ def test_a_grant_rests_on_the_holder_and_on_every_claimant() -> None:
     decision = decided(snapshot(dead(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
     assert {seen.instance_id for seen in decision.rested_on} == {N1, N2}
+
+
+def test_a_grant_to_the_same_node_does_not_count_for_the_flap_brake() -> None:
+    assert apply(address(), grant(holder=N1), POLICY, NOW).recent_moves_ms == ()

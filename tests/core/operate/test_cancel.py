@@ -13,6 +13,8 @@ from eip_contract.state_item import read_status
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def ordered(cluster: Cluster, local: Local) -> Cluster:

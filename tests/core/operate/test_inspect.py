@@ -16,6 +16,8 @@ from eip_arbiter.operate.requests import RefusedError
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 
 def test_a_moment_is_utc_to_the_millisecond() -> None:
     assert moment(1_795_352_400_041) == "2026-11-22T13:00:00.041Z"

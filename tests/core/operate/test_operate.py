@@ -44,6 +44,7 @@ class ReadsOld:
         return getattr(self._store, name)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
 def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     cluster.settle_on_n1()

@@ -17,6 +17,8 @@ from eip_contract.fields import shown
 
 from lab.embedded.cloud import EmbeddedAws
 
+pytestmark = pytest.mark.long
+
 VERBS = (
     "acknowledge, break-glass, cancel, doctor, failover, forget, history, list, pause, plan, "
     "resume, status, switchover"

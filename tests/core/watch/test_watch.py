@@ -66,6 +66,7 @@ class TestTheRealFunction:
         assert metrics(looked) == []
 
 
+@pytest.mark.long
 class TestReadiness:
     def test_is_said_of_a_calm_cluster_and_nothing_is_written_but_the_cluster(
         self, watched: Watched
@@ -270,6 +271,7 @@ class TestReadiness:
         )
 
 
+@pytest.mark.long
 class TestSilence:
     def test_of_the_holder_is_told_once_and_counted_each_minute(self, watched: Watched) -> None:
         for _ in range(3):
@@ -326,6 +328,7 @@ class TestSilence:
         assert watched.problems == "n2 has not reported lately"
 
 
+@pytest.mark.long
 class TestWithoutReports:
     def test_a_move_that_nobody_finished_is_carried_on(
         self, watched: Watched, cluster: Cluster, local: Local

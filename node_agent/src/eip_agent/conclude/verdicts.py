@@ -75,7 +75,7 @@ def monitor_verdict(s: Sight, resource: str, now_epoch_ms: int, lag_seconds: flo
                 text = f"an operator's order moves {address.public_ip} to {s.holder_name(address)}"
                 return Verdict("holds", f"{text}; Pacemaker is asked to follow", word.term)
             return Verdict("lost", held_by(s, address), address.term)
-    if not readable and is_absent(s, resource, word.associated_at + lag_seconds):
+    if is_absent(s, resource, word.associated_at + lag_seconds):
         text = f"the metadata service says that {word.public_ip} is not on this instance"
         return Verdict("lost", text, word.term)
     return Verdict("unknown", s.status_trouble or "nothing says otherwise", word.term)
