@@ -60,7 +60,7 @@ class Migration:
     def moved(self) -> list[Move | Reroute]:
         """What has left its interface so far. A call that was repeated moves nothing."""
         journal = self.place.aws.journal
-        entries = [*journal.moves(), *journal.reroutes()]
+        entries: list[Move | Reroute] = [*journal.moves(), *journal.reroutes()]
         return [entry for entry in entries if entry.from_interface != entry.to_interface]
 
     def operate(self, verb: str) -> dict[str, object]:

@@ -22,8 +22,8 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 @pytest.fixture(scope="module")
 def scenes() -> Iterator[Scenes]:
     """The stage, with a cluster on it that the scenes share one after the other."""
-    with real_site(token_ms=1000) as site:
-        site = dataclasses.replace(site, rest_seconds=0.0)  # no time is measured here
+    with real_site(token_ms=1000) as made:
+        site = dataclasses.replace(made, rest_seconds=0.0)  # no time is measured here
         yield Scenes(site, Timeline(site.aws, site.world), outage_seconds=60.0)
 
 
