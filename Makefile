@@ -15,6 +15,8 @@ SOURCES := layers/contract/src layers/core/src functions node_agent/src node_age
 PAGES := README.md SECURITY.md spec/README.md $(filter-out docs/rules.md,$(wildcard docs/*.md))
 # Without compiled files, each of the many processes would compile the product again.
 PYTEST := env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --dist loadfile --no-loadscope-reorder
+# Tests that ARGS names, by path or with -k, run whether they are quick or not.
+NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)))
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 export SAM_CLI_TELEMETRY := 0
 
@@ -39,10 +41,10 @@ matrix: $(VENV)/.lab ## Test the package and a failover on other Debian releases
 	@$(PY) -m lab.matrix $(ARGS)
 
 test: $(VENV)/.dev ## Test the product in two minutes; one file or test: ARGS=tests/core/test_settings.py
-	@$(PYTEST) $(if $(findstring tests/,$(ARGS)),,-m quick -n 3) $(ARGS)
+	@$(PYTEST) $(if $(NAMED),,-m quick -n 3) $(ARGS)
 
-test-all: test .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok ## Run all tests (25 min); real clusters and the browser need `make packages`
-	@$(PYTEST) -m "not quick" -n 4 $(ARGS)
+test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (25 min); real clusters and the browser need `make packages`
+	@$(if $(NAMED),:,$(PYTEST) -m "not quick" -n 4 $(ARGS))
 
 soak: $(VENV)/.dev ## Search for rare faults: MINUTES=60, ARGS="--only rounds"
 	@cd tests && ../$(PY) -m soak --minutes $(MINUTES) $(ARGS)

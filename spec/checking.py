@@ -67,7 +67,7 @@ SHORT = (
     Run("it ends well: two invocations", invocations=2, terms=1, live=True),
     Run("it ends well: late things, an instance", late=1, going=1, terms=1, live=True),
 )
-"""Some seconds each: what the tests and `make spec` run."""
+"""Some seconds each: what `make spec` runs."""
 
 LONG = (
     Run("two invocations at once", invocations=2, terms=3),

@@ -7,6 +7,7 @@ scenes on a real cluster. `make test-all` runs them first, and then all others.
 from __future__ import annotations
 
 import os
+import signal
 from itertools import groupby
 from pathlib import Path
 
@@ -35,6 +36,13 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     if hasattr(config, "workerinput"):
         os.setsid()
+
+
+def pytest_keyboard_interrupt() -> None:
+    """Pass Ctrl-C on to a worker's children, which the terminal does not reach."""
+    if "PYTEST_XDIST_WORKER" in os.environ and os.getsid(0) == os.getpid():
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        os.killpg(0, signal.SIGINT)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import math
 import os
 import re
 import shlex
@@ -29,8 +30,6 @@ ROOT = Path(__file__).parents[1]
 FINDING = re.compile(r"^seed \d+: |VIOLA|again: make (?!.*\{)")
 """Lines that name a finding, or how to see it again."""
 ENOUGH_FAILURES = 5
-LONGEST_BATCH_SECONDS = 1_800.0
-"""After that a batch hangs, which is a failure as well."""
 
 
 @dataclass
@@ -38,13 +37,16 @@ class Part:
     """One kind of test.
 
     `batch` gives the arguments of `make` for the batch that begins at a seed, and how many seeds it
-    takes.
+    takes. `needs` is a program, which is run as root. After `most` batches there is nothing new,
+    and one that takes more than `patience` seconds hangs.
     """
 
     name: str
     share: float
     batch: Callable[[int], tuple[Sequence[str], int]]
-    needs_cluster: bool = False
+    needs: str = ""
+    most: float = math.inf
+    patience: float = 600.0
     done: int = 0
     seconds: float = 0.0
     failed: list[str] = field(default_factory=list)
@@ -92,13 +94,20 @@ def parts() -> list[Part]:
     """All parts, with their shares of the time."""
     return [
         Part("simulated seeds", 0.35, _simulation),
-        Part("fault rounds of ten", 0.25, _fault_rounds, needs_cluster=True),
-        Part("promise rounds of ten", 0.15, _promise_rounds, needs_cluster=True),
-        Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters, needs_cluster=True),
-        Part("explorations", 0.05, _exploration),
+        Part("fault rounds of ten", 0.25, _fault_rounds, needs="pcs"),
+        Part("promise rounds of ten", 0.15, _promise_rounds, needs="pcs"),
+        Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters, needs="pcs"),
+        Part("explorations", 0.05, _exploration, most=3),
         Part("rounds of 20,000 hostile inputs", 0.05, _hostile_input),
-        Part("checks of the specification", 0.02, lambda _: (("spec",), 1), needs_cluster=True),
-        Part("other distributions", 0.08, _distributions, needs_cluster=True),
+        Part("checks of the specification", 0.02, lambda _: (("spec",), 1), needs="spin", most=1),
+        Part(
+            "other distributions",
+            0.08,
+            _distributions,
+            needs="debootstrap",
+            most=3,
+            patience=1_800.0,
+        ),
     ]
 
 
@@ -107,14 +116,16 @@ def play(part: Part, seed: int, seconds_left: float) -> None:
     words, size = part.batch(seed + part.done)
     command, began = shlex.join(["make", *words]), time.monotonic()
     print(f"{seconds_left / 60:.0f} min left: {command}", flush=True)
-    status, output = _carried_out(words, min(seconds_left, LONGEST_BATCH_SECONDS))
+    status, output = _carried_out(words, min(seconds_left, part.patience))
     part.seconds += time.monotonic() - began
     lines = output.splitlines()
     found = [line for line in lines if FINDING.search(line)]
-    if status is None and seconds_left > LONGEST_BATCH_SECONDS:
-        found.append(f"it did not end within {LONGEST_BATCH_SECONDS:.0f} s")
+    if status is None and seconds_left > part.patience:
+        found.append(f"it did not end within {part.patience:.0f} s")
     if status is not None or found:
         part.done += size
+    else:
+        print(f"  cut off after {seconds_left:.0f} s: the time is over", flush=True)
     if status or found:
         part.failed.append("\n    ".join([command, *(found or lines[-6:])]))
         print(f"  FAILED: {part.failed[-1]}", flush=True)
@@ -152,12 +163,11 @@ def main() -> int:
     chosen = [part for part in parts() if arguments.only in part.name]
     if not chosen:
         parser.error(f"--only matches none of: {', '.join(part.name for part in parts())}")
-    has_cluster = os.geteuid() == 0 and shutil.which("crm_simulate") is not None
-    can_run = [part for part in chosen if has_cluster or not part.needs_cluster]
+    can_run = [p for p in chosen if not p.needs or (os.geteuid() == 0 and shutil.which(p.needs))]
     end = time.monotonic() + 60 * arguments.minutes
     with contextlib.suppress(KeyboardInterrupt):  # what was found so far is still told
         while (left := end - time.monotonic()) > 0 and (
-            going := [part for part in can_run if len(part.failed) < ENOUGH_FAILURES]
+            going := [p for p in can_run if len(p.failed) < ENOUGH_FAILURES and p.done < p.most]
         ):
             play(min(going, key=lambda part: part.seconds / part.share), arguments.seed, left)
     print(f"\nfrom seed {arguments.seed}:")
@@ -166,7 +176,7 @@ def main() -> int:
             verdict = f"{len(part.failed)} FAILED" if part.failed else "nothing found"
             print(f"  {part.name}: {part.done} in {part.seconds / 60:.0f} min, {verdict}")
         else:
-            why = "no time was left" if part in can_run else "needs root and `make packages`"
+            why = "no time was left" if part in can_run else f"needs root and {part.needs}"
             print(f"  {part.name}: not run, {why}")
     again = [failure for part in can_run for failure in part.failed]
     print(

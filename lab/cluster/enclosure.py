@@ -8,6 +8,7 @@ not known here.
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import shutil
@@ -116,7 +117,8 @@ def start(
     libc = ctypes.CDLL(None, use_errno=True)
 
     def die_with_parent() -> None:
-        os.nice(_NICENESS)
+        with contextlib.suppress(PermissionError):  # a container may not allow it
+            os.nice(_NICENESS)
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != parent:  # it died before prctl took effect
             os._exit(1)

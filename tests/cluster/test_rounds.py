@@ -14,7 +14,7 @@ from needs import needed
 from lab.cluster import enclosure
 from spec.spinning import TOOLS
 
-ROUNDS, SEED = 3, 1
+ROUNDS, SEED = 4, 1
 ROOT = Path(enclosure.__file__).parents[2]
 
 

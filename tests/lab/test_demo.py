@@ -83,7 +83,7 @@ def test_a_busy_port_is_said_in_one_line(option: str) -> None:
     )
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_demo_that_is_ended_leaves_no_process_behind(
     number: signal.Signals, tmp_path: Path
 ) -> None:

@@ -8,7 +8,7 @@ import shutil
 import pytest
 from needs import needed
 
-from spec.checking import Run
+from spec.checking import SHORT, Run
 from spec.spinning import MODEL, TOOLS
 
 TWO = Run("two invocations", invocations=2, terms=3)
@@ -37,7 +37,7 @@ def _tools() -> None:
         needed(tool, there=shutil.which(tool) is not None)
 
 
-@pytest.mark.parametrize("run", [ORDER, LIVE], ids=lambda run: run.name)
+@pytest.mark.parametrize("run", [*SHORT[:3], LIVE], ids=lambda run: run.name)
 def test_every_state_that_the_protocol_can_reach_is_safe_and_ends_well(run: Run) -> None:
     """`make spec` has all runs, and `make soak` calls it."""
     verdict = run.verdict()

@@ -14,7 +14,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from agent.doctor.generated import cib_of, drawn
+from agent.doctor.generated import TWISTS, cib_of, drawn
 from eip_agent.calls.commands import ended
 from eip_agent.doctor.command import chances_of, failovers
 from eip_agent.observe.pacemaker import parse_crm_mon
@@ -23,8 +23,9 @@ from needs import needed
 
 pytestmark = pytest.mark.long
 
-FIRST, DRAWS = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "8"))
+FIRST, DRAWS = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "0"))
 """`make clusters` chooses them."""
+OF_EVERY_KIND = (2, 21, 23, 25, 40, 41, 45, 48, 64, 79)
 _TRANSITIONS = 4
 
 
@@ -68,7 +69,7 @@ def pacemaker_runs(cib: Path, node: str, members: list[str], parts: list[str]) -
     )
 
 
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + DRAWS))
+@pytest.mark.parametrize("seed", range(FIRST, FIRST + DRAWS) or OF_EVERY_KIND)
 def test_the_doctors_verdict_is_the_schedulers(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -86,3 +87,7 @@ def test_the_doctors_verdict_is_the_schedulers(
         said, runs = could_take_over(cib, node, "eip"), pacemaker_runs(cib, node, members, parts)
         expected = {None: ("warning",), False: ("no",)}.get(runs, ("ok", "failure", "warning"))
         assert said in expected, f"{draw.twists}, {node}; again: make clusters SEED={seed} DRAWS=1"
+
+
+def test_the_usual_draws_have_every_twist() -> None:
+    assert {twist for seed in OF_EVERY_KIND for twist in drawn(seed).twists} == set(TWISTS)
