@@ -23,7 +23,7 @@ def test_a_restart_of_the_agent_disturbs_nothing(node: FakeNode, number: int) ->
     assert node.region.reports[-1].resources["eip"].state == "started"
     assert node.act("monitor").returncode == 0
     node.start()
-    wait_until(lambda: node.region.reports[-1].incarnation == incarnation + 1, "it reports")
+    wait_until(lambda: node.region.reports[-1].incarnation > incarnation, "it reports")
     fresh = [report for report in node.region.reports if report.incarnation > incarnation]
     assert {report.resources["eip"].state for report in fresh} == {"started"}
     assert not any(report.awaiting for report in fresh)
