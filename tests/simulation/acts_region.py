@@ -146,3 +146,18 @@ def flood(scene: Scene) -> End | None:
 
     # Its own reports are old beside the flood's, until the agent reads that and goes on above them.
     return lambda: over.append(True)
+
+
+def nofailover(scene: Scene) -> End | None:
+    """A node is tagged so. Its agent is restarted each time, which has the tag looked up."""
+    node, instances = scene.node, scene.world.region.ec2.instances
+
+    def tag(value: bool) -> None:
+        instance = instances[node.instance_id]
+        facts = dataclasses.replace(instance.node, nofailover=value)
+        instances[node.instance_id] = dataclasses.replace(instance, node=facts)
+        if node.powered and not node.is_frozen:
+            node.restart_agent(cleanly=True)
+
+    tag(True)
+    return lambda: tag(False)

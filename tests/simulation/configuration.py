@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 REAL_QUORUM_SIZE = 3
+GROUP = "service"
 
 
 @dataclass
@@ -24,6 +25,9 @@ class Configuration:
     stops_without_quorum: bool
     blocks: bool
     plain: frozenset[str] = frozenset()
+    group: tuple[str, ...] = ()
+    """Two resources of which the second runs where the first does, and after it; or none."""
+
     device: bool = False
     runs_red: bool = False
     disabled: set[str] = field(default_factory=set)

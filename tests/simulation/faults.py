@@ -183,6 +183,14 @@ PACEMAKER: Kinds = {
 }
 """What befalls Pacemaker and not Corosync. Durations as above."""
 
+LASTING = (
+    *["partition"] * 5, *["interface_refused", "order", "holder_dies", "standby"] * 2,
+    "crash", "stop_stack", "kill_corosync", "kill_pacemaker", "freeze", "restart_agent",
+    "partition_one_way", "cut_aws", "cut_aws_all", "switchover", "crm_mon", "crm_resource",
+    "corosync_tools", "red", "reboot", "pause", "nofailover",
+)  # fmt: skip
+"""What runs with lasting faults draw from."""
+
 MEASURED: dict[str, acts.Act] = {"forged_claims": acts_aimed.forged_claims}
 """What the design lets happen, and no run has; `silence` measures it."""
 
@@ -192,6 +200,7 @@ ACTS: dict[str, acts.Act] = {
     **WAYS,
     **{kind: act for kind, (_, act) in {**ROUTES, **PACEMAKER}.items()},
     **MEASURED,
+    "nofailover": acts_region.nofailover,
 }
 
 

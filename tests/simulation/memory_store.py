@@ -11,6 +11,7 @@ import itertools
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
+from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.aws.turns import FAR_MS
 from eip_arbiter.decision.forgetting import former_with, unheld
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
@@ -35,9 +36,7 @@ from eip_arbiter.ports import (
     Unregistered,
 )
 from eip_contract.report import NodeReport
-from eip_contract.state_item import LATE_MS, NO_PRIVATE_IP, AddressStatus, ClusterStatus
-
-Before = tuple[Snapshot | None, ClusterStatus | None]
+from eip_contract.state_item import ClusterStatus, read_plain
 
 
 class MemoryStore:
@@ -297,46 +296,6 @@ class MemoryStore:
         return Committed(after)
 
 
-def to_status(snapshot: Snapshot, before: Before | None = None) -> ClusterStatus:
-    """The part of a snapshot that a node reads; what is as it was before is not made again."""
-    if before and before[0] and before[1] and before[0].addresses is snapshot.addresses:
-        addresses = before[1].addresses
-    else:
-        addresses = {name: _address(address) for name, address in snapshot.addresses.items()}
-    reports = {i: n.report for i, n in snapshot.nodes.items() if n.report}
-    return ClusterStatus(
-        version=snapshot.version,
-        addresses=addresses,
-        node_names={i: r.node_name for i, r in reports.items()},
-        last_reports={i: (r.incarnation, r.seq) for i, r in reports.items()},
-        paused_until_ms=snapshot.paused_until_ms,
-        table_id=snapshot.table_id,
-        late=frozenset(i for i, r in reports.items() if r.late_ms > LATE_MS),
-        former={i: (f.incarnation, f.seq) for i, f in snapshot.former.items()},
-        facts={i: (n.private_ips, n.nofailover) for i, n in snapshot.nodes.items()},
-    )
-
-
-def _address(address: Address) -> AddressStatus:
-    order = address.order
-    status = AddressStatus(
-        resource=address.resource,
-        public_ip=address.public_ip,
-        holder=address.holder,
-        term=address.term,
-        phase=address.phase.value,
-        order_id=order.id if order else None,
-        order_target=order.target if order else None,
-        order_until_ms=order.until_ms if order else 0,
-        order_cancelled=order.cancelled if order else False,
-        refused_claimant=address.refusal.claimant if address.refusal else None,
-    )
-    if address.private_ip_index is not None:
-        return status  # with the rest as it is by default, so that these seeds stay what they were
-    return replace(
-        status,
-        private_ip_index=NO_PRIVATE_IP,
-        serve_without=address.serve_without,
-        denied=address.denied_term == address.term > 0,
-        turn_ms=address.turn_ms,
-    )
+def to_status(snapshot: Snapshot) -> ClusterStatus:
+    """What a node reads of a snapshot: the shipped item, by the shipped reader."""
+    return read_plain(from_snapshot(snapshot))

@@ -14,6 +14,7 @@ from greenlet import getcurrent
 from simulation import shims
 from simulation.agent import AgentProcess
 from simulation.clock import EPOCH_SECONDS, Loop, Process
+from simulation.configuration import GROUP
 from simulation.pacemaker import PacemakerCluster
 from simulation.pacemaker_state import Peer
 from simulation.region import Region
@@ -223,10 +224,13 @@ class Node:
         if self.peer.stack != "up":
             return "exit status 102: Not connected"
         resource = arguments[arguments.index("--resource") + 1]
+        group = self.cluster.configuration.group
+        resource = group[0] if resource == GROUP else resource
         if resource not in self.peer.resources:
             return f"exit status 105: Resource '{resource}' not found"
         if "--cleanup" in arguments:
-            self.cluster.clean_up(self.peer, resource, arguments[arguments.index("--node") + 1])
+            for each in group or [resource]:
+                self.cluster.clean_up(self.peer, each, arguments[arguments.index("--node") + 1])
         elif "--refresh" in arguments:
             self.cluster.refresh(self.peer, resource, arguments[arguments.index("--node") + 1])
         elif "--move" in arguments:

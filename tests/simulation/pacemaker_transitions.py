@@ -196,16 +196,15 @@ class Transitions:
         return dc.side is side and dc.stack == "up" and dc.process.alive and not dc.process.frozen
 
     def _schedule_resource(self, side: Side, peers: list[Peer], resource: str) -> None:
-        wanted_on, banned_on = self._wanted(side, resource)
+        wanted_on, _ = self._wanted(side, resource)
         if not self.configuration.manages(resource) or self._is_blocked(side, resource):
             return
         lost_quorum = self.configuration.strict and not self.quorate(side)
-        members = []
+        members, allowed = [], self._allowed(side, peers, resource)
         copies = sum(peer.resources[resource].role == "Started" for peer in peers)
         for peer in peers:
             here = peer.resources[resource]
-            banned = (resource, peer.name) in side.cib.failures or peer.name == banned_on
-            banned = banned or self.configuration.forbids(resource, peer.name)
+            banned = peer not in allowed
             # Of several copies Pacemaker keeps one on a node it may use, by the order of nodes.
             order = float(self._order[peer.name] + banned * len(self.names))
             since = here.since if copies < 2 else order
@@ -219,11 +218,33 @@ class Transitions:
         for group in groups:
             self._begin(next_step(group, side.cib.last_on.get(resource), wanted_on), resource)
 
+    def _allowed(self, side: Side, peers: list[Peer], resource: str) -> list[Peer]:
+        """Where a resource may run. A group goes where all of it may, if there is such a node."""
+
+        def may_run(peer: Peer, name: str) -> bool:
+            banned = peer.name == self._wanted(side, name)[1]
+            failed = (name, peer.name) in side.cib.failures
+            return not (banned or failed or self.configuration.forbids(name, peer.name))
+
+        allowed = [peer for peer in peers if may_run(peer, resource)]
+        if not self.configuration.group:
+            return allowed
+        first, second = self.configuration.group
+        if resource == first:
+            return [peer for peer in allowed if may_run(peer, second)] or allowed
+        return [
+            peer
+            for peer in allowed
+            if (here := peer.resources[first]).role == "Started" and not here.failed
+        ]
+
     def _begin(self, step: Step | None, resource: str) -> None:
         """Begins one operation, unless its node cannot do it now."""
         if step is None:
             return
-        peer = self.peers[step.node]
+        peer, group = self.peers[step.node], self.configuration.group
+        if group and step.operation == "stop" and peer.resources[group[-1]].role != "Stopped":
+            resource = group[-1]
         here = peer.resources[resource]
         if here.busy or peer.stack != "up" or not peer.process.alive:
             return

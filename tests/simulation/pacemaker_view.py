@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_agent.remember.sight import PacemakerView
 
+from simulation.configuration import GROUP
 from simulation.pacemaker_state import Peer, state_of
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         node_ids={name: cluster.peers[name].number for name in names},
         roles=roles,
         running_on=running_on,
-        tops={resource: resource for resource in peer.resources},
+        tops={name: GROUP if cluster.configuration.group else name for name in peer.resources},
         failed_here=frozenset(failed_here),
         failing=RED if cluster.configuration.red[peer.name] > 0 else (),
         incomplete=incomplete,

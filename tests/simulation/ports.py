@@ -250,7 +250,7 @@ class ElasticIpPort(_Steps):
         known = invocation.address(allocation_id)
         term = known.term if known else 0
         asked_at = self._loop.now
-        self._come(region.rng.uniform(0.2, 0.9))
+        self._come(region.rng.uniform(*region.move_seconds))
         if region.ec2.refused[interface_id] > 0:
             raise MoveFailedError(
                 "InvalidNetworkInterfaceID.NotFound", "it is not there", refused=True

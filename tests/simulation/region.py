@@ -94,6 +94,7 @@ class Region:
         self.metadata_lag_seconds = 0.0
         self.calm_from = float("inf")
         self.has_url = False
+        self.move_seconds = (0.2, 0.9)
         self.calm_seconds = Settings().calm_seconds
         self._number = 0
         self._kept_back: dict[str, Callable[[], None] | None] = {}
@@ -189,7 +190,7 @@ class Region:
         known = self._statuses.get(cluster_id)
         if known and (known[0] is snapshot or (not consistent and self.rng.random() < STALE_READS)):
             return known[1]
-        status = None if snapshot is None else to_status(snapshot, known)
+        status = None if snapshot is None else to_status(snapshot)
         self._statuses[cluster_id] = (snapshot, status)
         return status
 

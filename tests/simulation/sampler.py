@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulation import liveness, truth
+from simulation import liveness, standing_by, truth
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
@@ -20,6 +20,7 @@ class Sampler:
         self._watch = watch
         self._wrong: Counter[int] = Counter()
         self._lasting = liveness.Lasting(watch)
+        self._unserved = standing_by.Unserved(watch, watch.world.clusters[0])
 
     def sample(self) -> None:
         """One look; comes again by itself."""
@@ -30,6 +31,8 @@ class Sampler:
                 if truth.is_elsewhere(watch, cluster, resource, running):
                     self._wrong[len(watch.faults)] += 1
                 self._lasting.look(cluster, resource, running)
+        if watch.world.setup.lasting and watch.now < watch.world.setup.calm_from:
+            self._unserved.look()
         watch.world.loop.at(self.STEP_SECONDS, self.sample)
 
     def finish(self) -> None:

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from dataclasses import dataclass, replace
 
@@ -12,6 +13,7 @@ from eip_arbiter.decision.policy import Policy
 
 from simulation.faults import (
     AIMED,
+    LASTING,
     OF_PLAIN,
     OUTAGES,
     PACEMAKER,
@@ -35,6 +37,9 @@ LONG, LONGEST_OUTAGE_SECONDS = 0.03, (120.0, 1_800.0)
 
 AIMED_RUNS, AIMED_FAULTS = 0.12, (2, 3)
 """So many runs are made of so many aimed faults, and of nothing else."""
+
+LASTING_RUNS, LASTING_SECONDS = 0.25, 120.0
+"""So many runs have faults that stay for so long after the last one began."""
 
 LEAST_START_SECONDS = 20.0
 PUBLIC_WAYS = 0.25
@@ -68,7 +73,8 @@ class Setup:
     `blocks`: `multiple-active=block`, else `stop_unexpected`. `plain`: the second resource is not
     of our resource agent. `later`: the second address has no tag yet. `spares`: clusters whose last
     node is not there yet. `skews`: by how much the clocks of Lambda's environments are off.
-    `overlay`: None where all addresses are Elastic IPs.
+    `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
+    `lasting`: a few faults begin and stay, and EC2 takes a second for a move.
     """
 
     seed: int
@@ -94,10 +100,14 @@ class Setup:
     drift_ms: int = Policy().drift_ms
     metadata_lag_seconds: float = METADATA_LAG_SECONDS
     overlay: Overlay | None = None
+    group: bool = False
+    lasting: bool = False
 
 
 def make_setup(seed: int) -> Setup:
     """What this seed stands for."""
+    if random.Random(f"{seed} lasts").random() < LASTING_RUNS:
+        return lasting_setup(seed)
     setup = _with_elastic_ips(seed)
     # By dice of their own, as below.
     dice = random.Random(f"{seed} overlay")
@@ -239,4 +249,32 @@ def outage_setup(seed: int, kind: str, seconds: float) -> Setup:
         serial=False,
         calm_from=60.0 + seconds + 0.1,
         spares=(False,),
+    )
+
+
+def lasting_setup(seed: int) -> Setup:
+    """One cluster in good weather, and two or three faults that stay."""
+    rng = random.Random(f"{seed} lasting")
+    nodes, group = rng.choice((2, 2, 3)), rng.random() < 0.4
+    kinds = rng.sample(LASTING, rng.choice((2, 2, 3)))
+    gaps = [rng.choice((0.5, 3.0, 8.0, 20.0, 40.0)) for _ in kinds[1:]]
+    times = list(itertools.accumulate(gaps, initial=60.0))
+    end = times[-1] + LASTING_SECONDS
+    return Setup(
+        seed=seed,
+        sizes=(nodes,),
+        addresses=2 if group else 1,
+        token_seconds=1.0,
+        stops_without_quorum=rng.random() < 0.5,
+        release_ms=60_000,
+        climate={},
+        faults=tuple(
+            Fault(kind, at, end - at, 0, rng.randrange(nodes), rng.random())
+            for kind, at in zip(kinds, times, strict=True)
+        ),
+        serial=False,
+        calm_from=end + 1.0,
+        second_way=rng.random() < SECOND_WAY,
+        group=group,
+        lasting=True,
     )

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from simulation import invariants, liveness, serving, truth, ways
+from simulation import invariants, liveness, serving, standing_by, truth, ways
 from simulation.watch import NEVER, Watch
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ class ToldByNodes(Watch):
         if action == "start" and code:
             self.sayings.failed_at[node.instance_id, resource] = self.now
         if action == "start" and code == 1:
+            self.check(standing_by.hopeless_start_is_told, node, resource)
             self.check(serving.i6_dead_holder_is_replaced, node, resource)
             self.check(serving.i6_what_was_put_here_starts, node, resource)
         if action == "start" and ways.is_cut_by_its_own_move(node):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from simulation import bounds, liveness, operators, serving, truth
+from simulation import bounds, liveness, operators, serving, standing_by, truth
 from simulation.sampler import Sampler
 from simulation.told_by_nodes import ToldByNodes
 from simulation.told_by_region import ToldByRegion
@@ -97,6 +97,8 @@ class Witness(ToldByRegion, ToldByNodes):
         self.check(bounds.notices_are_bounded)
         self.check(serving.i7_moves)
         sampler.finish()
+        if well_since is not None:
+            self.check(standing_by.next_failover_works)
 
     def _replay_old_reports(self) -> None:
         """I5: reports of long ago change nothing."""

@@ -52,6 +52,7 @@ class SimulatedCluster:
             setup.stops_without_quorum,
             setup.blocks,
             plain=frozenset(resources[1:]) if setup.plain else frozenset(),
+            group=resources if setup.group else (),
             runs_red=setup.seed % RUNS_RED == 0,
         )
         if setup.later:
@@ -188,6 +189,8 @@ class World:
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
         if setup.overlay:
             self.region.move_routes()
+        if setup.lasting:
+            self.region.move_seconds = (0.5, 1.5)
         self.region.has_url = setup.second_way
         self.region.calm_seconds = setup.calm_seconds
         if setup.public_ways:

@@ -8,7 +8,7 @@ below 1 KB, one write unit.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from eip_contract.fields import MAX_COUNTER
@@ -226,6 +226,11 @@ def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
         TypeError, AttributeError: when some part of it is of another kind than it has to be.
     """
     plain = {key: from_attribute(value) for key, value in item.items()}
+    return replace(read_plain(plain), item=item)
+
+
+def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
+    """As `read_status`, from an item of plain values."""
     reports = plain[REPORTS]
     return ClusterStatus(
         version=_number(plain[VERSION]),
@@ -248,7 +253,6 @@ def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
         interface_ids={
             i: _text(raw.get(INTERFACE, "")) for i, raw in plain.get(MEMBERS, {}).items()
         },
-        item=item,
     )
 
 
