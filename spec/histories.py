@@ -52,6 +52,7 @@ _WHY = {
     ),
     "R070": re.compile(r"(?P<whom>\S+) did not answer"),
     "R071": re.compile(r".*, (?P<whom>\S+) is cut off"),
+    "R073": re.compile(r"the rest of its group has left (?P<whom>[^\s;]+)"),
     "R080": re.compile(r"(?P<whom>\S+) holds it"),
 }
 _TAGS = {

@@ -12,6 +12,7 @@
 #endif
 #define must(e) (e)
 #define limit   30000
+#define leads(n) (c_expr { row[now.at][RULE] } == R073)
 #include "protocol.pml"
 
 mtype = { begins, taken_out };           /* an address's first row; its holder lost its tag */
@@ -84,6 +85,7 @@ inline begin() {
 inline time_passes() {
     if :: skip :: order && may(EXPIRE) -> vain = true fi;
     if :: skip :: paused && may(END_PAUSE) -> paused = false fi;
+    if :: skip :: refused = NOBODY fi;
     if :: skip EACH(leaves) fi
 }
 

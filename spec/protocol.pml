@@ -35,7 +35,7 @@
    `misses`: a claim that adds "but the address is not here". `release`: stopped, failed, unhealthy.
    `unknown`: no reading, so neither. `silence` is the clock's word: no claim in the time allowed. */
 mtype = { claim, misses, release, unknown, silence };
-mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R080, R090, R999 };    /* the rules */
+mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R073, R080, R090, R999 };    /* the rules */
 mtype = { failover, switchover, cancel, pause, resume };                 /* an operator's verbs */
 
 /* ---- The state item: each write is conditional, each read is of all of it ---- */
@@ -97,8 +97,12 @@ bool  placed = true;                     /* EC2 had the address at the holder in
 #else
 #define pinned     (order == failover && target == holder && !over)
 #endif
-/* A pause holds back all but what an order is about. */
-#define may_grant(n) ((!paused || (order && target == n)) && !pinned && term < limit)
+/* The model has one address. In a history, the rest of its group may have gone to any node. */
+#ifndef leads
+#define leads(n)   false
+#endif
+/* A pause holds back all but what an order is about, and a group that is on its way. */
+#define may_grant(n) ((!paused || leads(n) || (order && target == n)) && !pinned && term < limit)
 
 /* ---- The rules: which step an invocation that reads this state may take ---- */
 #define step(r, n) rule = r; who = n; ends = over && r != R020 && !paused
@@ -113,6 +117,7 @@ bool  placed = true;                     /* EC2 had the address at the holder in
  :: may_grant(n) && room(n) && counts(n) && holder && !going[holder] && gave_up -> step(R061, n) \
  :: may_grant(n) && room(n) && holder && !going[holder] && R070_for(n)          -> step(R070, n) \
  :: may_grant(n) && room(n) && counts(n) && !going[holder] && answers && only == n -> step(R071, n) \
+ :: may_grant(n) && room(n) && counts(n) && leads(n)                         -> step(R073, n) \
  :: !paused && !pinned && !moving && counts(n) && !going[holder] && answers \
     && only != n && refused != n                                             -> step(R072, n)
 
@@ -138,7 +143,7 @@ inline decide() {
 }
 
 #define is_grant (rule == R050 || rule == R060 || rule == R061 || rule == R070 || rule == R071 \
-                  || rule == R080 || (rule == R020 && who))
+                  || rule == R073 || rule == R080 || (rule == R020 && who))
 
 /* What no commit may do, whatever was read before. It looks at what is in force now. */
 inline check() {
@@ -148,9 +153,9 @@ inline check() {
         must((rule == R020 -> order == failover && target == who
                               : word[who] != release && word[who] != unknown && !stale[who]));
         /* An answering holder keeps it, and so does one of which nothing is known yet. */
-        must(rule == R020 || !holder || holder == who || going[holder] || only == who
+        must(rule == R020 || !holder || holder == who || going[holder] || only == who || leads(who)
              || word[holder] == release || word[holder] == silence);
-        must(rule == R020 || !paused || (order && target == who));
+        must(rule == R020 || !paused || leads(who) || (order && target == who));
         must(!in_time || (!holder && who != recorded_on));    /* two calls at once */
         must(rule == R020 || ends || order != failover || target != holder || who == holder)
     :: rule == R090 -> must(!paused && word[holder] == release && !moving)

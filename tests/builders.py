@@ -12,6 +12,7 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.outcome import Decision
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Ec2Evidence, LastReport, Node, Snapshot
+from eip_contract.answer import SPLIT, Answer
 from eip_contract.report import NodeReport, Pacemaker, ResourceState, Suspect
 
 NOW = 1_795_352_400_000
@@ -37,7 +38,9 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "could_run": True,
         "next_node": f"n{number}",
     }
-    said |= {key: changes.pop(key) for key in [*said, "why_not"] if key in changes}
+    said |= {
+        key: changes.pop(key) for key in [*said, "why_not", "claim", "group"] if key in changes
+    }
     return ResourceState(**said)
 
 
@@ -94,6 +97,11 @@ def address(**changes: Any) -> Address:
         rule="R050",
     )
     return replace(made, **changes)
+
+
+def refused(instance: str, at_ms: int = NOW) -> dict[str, Answer]:
+    """The answers of an address that this instance claims in a split-brain."""
+    return {instance: Answer(SPLIT, 1, 1, at_ms)}
 
 
 def snapshot(*nodes: Node, at: Address | None = None) -> Snapshot:

@@ -41,11 +41,10 @@ class FakeRegion:
     holder: str | None = None
     term: int = 1
     phase: str = "settled"
-    waits: bool = False
-    """Whether the service is to wait until EC2 has moved the address."""
     grants: bool = True
     order: dict[str, Any] | None = None
-    refusal: dict[str, Any] | None = None
+    reason: str = ""
+    """What a start is told while it waits."""
     known: bool = True
     untagged: bool = False
     peer_seq: int = 5
@@ -90,16 +89,23 @@ class FakeRegion:
             "h": self.holder,
             "t": self.term,
             "p": self.phase,
-            "w": self.waits,
             "pub": PUBLIC_IP,
             "i": self.private_ip_index,
             "o": self.order,
-            "rf": self.refusal,
+            "an": self._answers(last) if last else {},
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
         members = {i: {"e": eni, "ip": [ip], "ta": True} for i, (eni, ip) in places.items()}
         item = {"v": 1, "m": members, "r": records, "a": {self.resource: address}}
         return {name: to_attribute(value) for name, value in item.items()}
+
+    def _answers(self, last: NodeReport) -> dict[str, Any]:
+        """A banned node may start again unless it has lost its peer."""
+        said = last.resources.get(self.resource)
+        if said is None or said.claim is None:
+            return {}
+        reason = self.reason if last.awaiting else "apart" if last.suspects else "free"
+        return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
 
     def take(self, entry: Mapping[str, Any]) -> None:
         event = {

@@ -1,8 +1,6 @@
-"""EC2 does not move the address: the service starts without it, unless it is tagged to wait."""
+"""EC2 does not move the address: the service starts without it, if the arbiter says so."""
 
 from __future__ import annotations
-
-import json
 
 import pytest
 from agent.fakes import ME, PUBLIC_IP, FakeNode, wait_until
@@ -14,7 +12,7 @@ def test_a_service_runs_without_its_address_and_is_not_stopped_for_want_of_it(
     node: FakeNode,
 ) -> None:
     node.write_config(metadata_lag_seconds=1)
-    node.region.phase = "moving"
+    node.region.phase, node.region.reason = "moving", "early"
     node.start()
     assert node.act("start").returncode == 0
     assert f"EC2 has yet to move {PUBLIC_IP} here" in node.log()
@@ -30,12 +28,3 @@ def test_a_service_runs_without_its_address_and_is_not_stopped_for_want_of_it(
     assert node.region.holder == ME
     mark = (node.folder / "rsctmp/eip-arbiter-eip.state").read_text()
     assert mark.startswith(PUBLIC_IP), "without the agent, the resource agent misses it from now on"
-
-
-def test_a_service_that_is_tagged_to_wait_does(node: FakeNode) -> None:
-    node.region.phase, node.region.waits = "moving", True
-    node.start()
-    done = node.act("start", OCF_RESKEY_CRM_meta_timeout="9000")
-    assert done.returncode == 1
-    assert "still giving" in done.stderr
-    assert json.dumps(node.status()["words"]).count("stopped") == 1

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.real_site import real_site
+from lab.real_site import RESOURCE_AGENT_PATH, real_site
 from lab.scenes import Scenes
 from lab.stage import Outcome
 from lab.timeline import Timeline
@@ -74,3 +74,20 @@ def test_a_killed_corosync_moves_the_address_and_the_old_node_notices(scenes: Sc
 
 def test_a_forced_failover_moves_the_address_and_pacemaker_follows(scenes: Scenes) -> None:
     assert as_it_must_be(scenes.forced_failover()).moves == 1
+
+
+def test_the_refused_node_takes_over_only_when_the_holder_gives_up_for_good(scenes: Scenes) -> None:
+    cluster, site, (active, standby) = scenes.cluster, scenes.site, scenes.active()
+    outcome, began = scenes.begin("a restart and a stop in a split-brain")
+    cluster.partition(standby)
+    cluster.wait_until(lambda: scenes.stopped_on(standby), "the other start is refused", 70)
+    # As a restart by Pacemaker, without its pauses, which a busy machine makes long.
+    restart = f"{RESOURCE_AGENT_PATH} stop && {RESOURCE_AGENT_PATH} start"
+    cluster.run(active, ["sh", "-c", restart], env={"OCF_RESOURCE_INSTANCE": "eip"})
+    assert (site.running_on(), site.aws.journal.moves(since=began)) == ([active], [])
+    cluster.stop(active)
+    scenes.await_takeover(outcome, standby)
+    cluster.heal()
+    cluster.start(active)
+    scenes.whole(outcome, standby)
+    as_it_must_be(outcome)

@@ -9,16 +9,16 @@ from typing import Any
 
 import jsonschema
 import pytest
-from builders import N2, NOW, address, going, snapshot, standing_by
+from builders import N2, NOW, address, going, refused, snapshot, standing_by
 from eip_arbiter.arbitrate import announcing
 from eip_arbiter.arbitrate.announcing import SOURCE, Announcement
-from eip_arbiter.decision.snapshot import Phase, Refusal
+from eip_arbiter.decision.snapshot import Phase
 
 EVENTS = Path(__file__).parents[2] / "events"
 SAMPLES = sorted((EVENTS / "announced").glob("*.json"))
 
 GRANTED = address(holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="R070")
-REFUSED = address(refusal=Refusal(N2, NOW))
+REFUSED = address(answers=refused(N2, NOW))
 MOVED = snapshot(at=replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
 CALM = snapshot()
 BUILT = [

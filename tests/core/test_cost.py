@@ -146,6 +146,6 @@ def test_a_two_node_item_is_one_write_unit_in_an_alarm_with_a_refusal_and_an_ord
     local.arbiter.store.pause(cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
-    assert None not in (address.order, address.refusal)
+    assert None not in (address.order, address.rival)
     assert address.recent_moves_ms == moves
     assert item_bytes(item) < WRITE_UNIT_BYTES

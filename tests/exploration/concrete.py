@@ -6,6 +6,8 @@ A number stands for an instance, its interface and its name; an age stands for a
 from __future__ import annotations
 
 from eip_arbiter.decision import snapshot as shape
+from eip_contract.answer import SPLIT, Answer
+from eip_contract.fields import MAX_COUNTER
 from eip_contract.report import ResourceState
 
 from exploration import world
@@ -100,7 +102,7 @@ def _address(address: Address) -> shape.Address:
         changed_at_ms=_ago(address.changed),
         order=order
         and shape.Order("ops-1", instance(order.target), order.force, NOW, _ago(-order.left)),
-        refusal=shape.Refusal(instance(address.refused), NOW) if address.refused else None,
+        answers={instance(n): Answer(SPLIT, MAX_COUNTER, 0, NOW) for n in address.refused},
         recent_moves_ms=(NOW,) * address.moves,
     )
 
@@ -120,7 +122,7 @@ def abstract(address: shape.Address) -> Address:
         association=int(address.association_id is not None),
         interface=number_of(address.interface_id),
         order=order,
-        refused=number_of(address.refusal.claimant) if address.refusal else 0,
+        refused=tuple(sorted(map(number_of, address.answers))),
         moves=min(len(address.recent_moves_ms), world.MOVES_CAP),
     )
 

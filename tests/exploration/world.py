@@ -90,7 +90,7 @@ class Address(NamedTuple):
     association: int
     interface: int
     order: Order | None
-    refused: int
+    refused: tuple[int, ...]
     moves: int
 
 
@@ -170,7 +170,7 @@ def calm_world(limits: Limits, budget: Budget) -> State:
     said = Said(False, FOR_CAP, (0,) * limits.nodes, False, HERE_UNKNOWN, 0)
     runs = said._replace(runs=True, here=HERE)
     known = [Known(each, 0, 0, NO_EVIDENCE) for each in (runs, *(said,) * (limits.nodes - 1))]
-    address = Address(1, False, 0, CHANGED_CAP, THE_ASSOCIATION, 1, None, 0, 0)
+    address = Address(1, False, 0, CHANGED_CAP, THE_ASSOCIATION, 1, None, (), 0)
     item = Item(address, False, tuple(known))
     return State((UP,) * limits.nodes, ((),) * limits.nodes, item, 1, (), budget)
 

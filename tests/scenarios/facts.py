@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import fields, replace
 
-from builders import NOW, POLICY, instance_id
+from builders import NOW, POLICY, instance_id, refused
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -17,8 +17,8 @@ from eip_arbiter.decision.snapshot import (
     Order,
     OrderKind,
     Phase,
-    Refusal,
 )
+from eip_contract.answer import Answer
 from eip_contract.report import (
     PACEMAKER_STATES,
     QUORUM_MODES,
@@ -89,10 +89,11 @@ def _report(
 
 
 def _state(where: str, text: str) -> ResourceState:
+    text, _, group = text.partition(" in ")
     state, _, lasting = text.partition(" for ")
     if state not in RESOURCE_STATES:
         raise CorpusError(f"{where}: {state!r} is none of {', '.join(RESOURCE_STATES)}")
-    return ResourceState(state, duration_ms(where, lasting))
+    return ResourceState(state, duration_ms(where, lasting), group=group)
 
 
 def choice(section: Section, key: str, default: str, allowed: tuple[str, ...]) -> str:
@@ -139,7 +140,7 @@ def address_from(
         changed_at_ms=NOW - section.ago_ms("granted", "60 s ago"),
         rule="R050",
         order=_order(order, instances) if order else None,
-        refusal=_refusal(refusal, instances) if refusal else None,
+        answers=_refusal(refusal, instances) if refusal else {},
         recent_moves_ms=tuple(
             NOW - duration_ms(f"{section.where}.moved", text.removesuffix(" ago"))
             for text in section.texts("moved")
@@ -163,8 +164,8 @@ def _order(section: Section, instances: dict[str, str]) -> Order:
     )
 
 
-def _refusal(section: Section, instances: dict[str, str]) -> Refusal:
-    return Refusal(instances[section.text("claimant")], NOW - section.ago_ms("at", "1 s ago"))
+def _refusal(section: Section, instances: dict[str, str]) -> dict[str, Answer]:
+    return refused(instances[section.text("claimant")], NOW - section.ago_ms("at", "1 s ago"))
 
 
 def policy_from(section: Section) -> Policy:

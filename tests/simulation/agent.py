@@ -248,7 +248,7 @@ class AgentProcess:
         self._ask_about_health()
         if owed or self._ordered() or self._lost() or self._noted():
             s = self.board.sight()
-            self.clean_up.step(s, self._aws_ms())
+            self.clean_up.step(s)
             self.losses.step(s)
             if self.orders.step(s, self._aws_ms()):
                 self.board.know()

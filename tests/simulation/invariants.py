@@ -17,7 +17,7 @@ from simulation.truth import (
     address_of,
     by_allocation,
     claims,
-    is_ordered,
+    is_sent,
     is_wanted,
     only_claimant_has_quorum,
     runs,
@@ -139,7 +139,7 @@ def i2_answering_holder(watch: Watch, old: Address, after: Address) -> str | Non
     "Keeps answering" is what the store took in: its last report claims and is younger than the
     answer time, in true time less what the arbiter's clock was set meanwhile.
     """
-    if old.holder in (None, after.holder) or is_ordered(old, after.holder):
+    if old.holder in (None, after.holder) or is_sent(watch, old, after):
         return None
     heard = watch.heard.get(old.holder or "")
     if heard is None or not claims(heard.report, old.resource):
@@ -176,7 +176,7 @@ def i2_silent_when_claimed(watch: Watch, old: Address, after: Address) -> str | 
 
 def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | None:
     """A holder that runs the resource and whose reports nothing disturbed keeps its address."""
-    if old.holder in (None, after.holder) or is_ordered(old, after.holder):
+    if old.holder in (None, after.holder) or is_sent(watch, old, after):
         return None
     holder = watch.node(old.holder or "")
     watch.world.result.counts["moves off a node that ran it"] += runs(holder, old.resource)
@@ -209,6 +209,8 @@ def drift_is_real(watch: Watch, old: Address, after: Address) -> str | None:
     undisturbed = watch.now - watch.world.weather.struck_at > CLEAR_SECONDS
     if after.rule != "R080" or watch.world.weather.is_bad or not undisturbed:
         return None
+    if watch.node(after.holder or "").frozen_at > watch.last_granted[old.allocation_id][0]:
+        return None  # it thaws with what the metadata service said before; EC2 is only asked
     landings = [x for x in watch.world.region.ec2.journal if x.allocation_id == old.allocation_id]
     if landings and landings[-1].term == old.term:
         return f"R080 put {old.resource} right, which lay where term {old.term} put it"
@@ -235,7 +237,7 @@ def i3_landed_by_grant(watch: Watch, landing: Landing) -> str | None:
 def i4_paused(watch: Watch, before: Snapshot, old: Address, after: Address) -> str | None:
     """Nothing is granted while an operator has the cluster paused, orders excepted."""
     since = watch.paused_from.get(before.cluster_id)
-    if since is None or is_wanted(old, after.holder):
+    if since is None or is_wanted(old, after.holder) or is_sent(watch, old, after):
         return None
     return f"{after.rule} granted {after.resource}, paused {watch.now - since:.1f} s ago"
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from eip_agent.conclude.verdicts import SILENT_SECONDS
 from eip_arbiter.decision import decide
+from eip_arbiter.decision.answers import SILENT_MS
 from eip_arbiter.decision.claims import LONG_WAIT_MS
 from eip_arbiter.decision.snapshot import OrderKind, Phase
 
@@ -116,7 +116,7 @@ class Recovery:
             (truth.is_banned_since_it_booted(watch, cluster, resource), MOVE_LASTS_SECONDS),
             (any(map(self._is_behind_its_counter, cluster.nodes)), COUNTER_SECONDS),
             (truth.died_unheard(watch, cluster, resource), LONG_WAIT_MS / 1000),
-            (any(n.owes(resource) for n in cluster.nodes), SILENT_SECONDS),
+            (any(n.owes(resource) for n in cluster.nodes), SILENT_MS / 1000),
         )
         most = watch.world.setup.calm_seconds + START_SECONDS
         return most + sum(seconds for holds, seconds in reasons if holds)

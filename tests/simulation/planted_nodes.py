@@ -73,7 +73,7 @@ def no_answer_is_a_loss() -> list[Patch]:
 @mutant
 def refused_start_is_never_forgotten() -> list[Patch]:
     """Nobody cleans up after a refused start."""
-    return [(CleanUp, "step", lambda self, s, now_epoch_ms: None)]
+    return [(CleanUp, "step", lambda self, s: None)]
 
 
 @mutant

@@ -15,7 +15,6 @@ from eip_agent.conclude import verdicts
 from eip_agent.followup import clean_up as followup
 from eip_agent.followup import losses
 from eip_agent.followup import orders as agent_orders
-from eip_agent.followup.clean_up import CleanUp
 from eip_arbiter.arbitrate import lookups
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.registering import Registry
@@ -23,9 +22,10 @@ from eip_arbiter.decision import case as case_module
 from eip_arbiter.decision import claims, orders, rules
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Grant, Note, Release
-from eip_arbiter.decision.snapshot import OrderKind, Phase, Refusal, Snapshot
+from eip_arbiter.decision.snapshot import OrderKind, Phase, Snapshot
 from eip_arbiter.operate import operations, requests
 from eip_arbiter.operate.requests import RefusedError
+from eip_contract.answer import SPLIT, Answer
 
 from simulation import acts_cluster
 from simulation.mutant import Patch, cached, mutant
@@ -98,16 +98,8 @@ def author_is_forgotten() -> list[Patch]:
 
 @mutant
 def back_off_outlives_its_reason() -> list[Patch]:
-    """A refused start is tried again blindly, ever more rarely, whatever becomes of the reason."""
-
-    def untouched(*_: Any) -> None:
-        """No change ends a pause."""
-
-    return [
-        (followup, "_FIRST_PAUSE_SECONDS", 60.0),
-        (followup, "clean_up_reason", lambda *_: "a while has passed"),
-        (CleanUp, "_mind_changes", untouched),
-    ]
+    """A refused start is tried again blindly each minute, whatever becomes of the reason."""
+    return [(followup, "_PAUSE_SECONDS", 60.0), (followup, "may_start_again", lambda *_: True)]
 
 
 @mutant
@@ -226,10 +218,14 @@ def refusals_are_not_remembered() -> list[Patch]:
 def split_brain_is_told_each_time() -> list[Patch]:
     """Each claim against a holder that answers is a notice of its own."""
 
+    def forgetful(self: Arbiter, snapshot: Snapshot, address: Any, change: Any) -> Snapshot:
+        return original(self, snapshot, dataclasses.replace(address, answers={}), change)
+
     def split_brain(case: Case) -> Any:
         if case.claimant is None or not case.holder_answers:
             return None
-        refusal = Refusal(claimant=case.claimant.instance_id, at_ms=case.now_ms)
-        return Note("R072", "a split-brain", case.rested_on, refusal, case.address.order)
+        answers = {case.claimant.instance_id: Answer(SPLIT)}
+        return Note("R072", "a split-brain", case.rested_on, answers, case.address.order)
 
-    return replaced("r072", split_brain)
+    original = Arbiter._commit  # noqa: SLF001
+    return [*replaced("r072", split_brain), (Arbiter, "_commit", forgetful)]

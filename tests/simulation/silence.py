@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from eip_arbiter.decision.case import Case
+from eip_contract.answer import ASKED, Answer
 from eip_contract.state_item import ClusterStatus
 
 from simulation.agent import AgentProcess
@@ -81,8 +82,8 @@ def _told_of_challenges(get_status: Any) -> Any:
         for name, address in status.addresses.items():
             claiming = [n.instance_id for n in snapshot.nodes.values() if _claims(n, name)]
             ours = address.holder == self.node.instance_id and claiming
-            refused = claiming[0] if ours else address.refused_claimant
-            addresses[name] = dataclasses.replace(address, refused_claimant=refused)
+            answers = {claiming[0]: Answer(ASKED)} if ours else address.answers
+            addresses[name] = dataclasses.replace(address, answers=answers)
         return dataclasses.replace(status, addresses=addresses)
 
     return read

@@ -79,12 +79,12 @@ def next_failover_works(watch: Watch) -> str | None:
     cluster, resource = watch.world.clusters[0], "eip"
     active = next((node for node in cluster.nodes if truth.runs(node, resource)), None)
     others = [node for node in cluster.nodes if node is not active]
-    if not active or not cluster.may_lose(active):
+    if not active or not cluster.may_lose(active) or not liveness.is_whole(watch, cluster):
         return None
     if not any(could_serve(watch, node, resource) for node in others):
         return None
     watch.world.tell(f"FAULT the next failover: {active.key} loses its power")
-    watch.disturb(active)
+    watch.world.watch.disturb(active)
     active.cut_power()
     end = watch.now + MOST_SECONDS
     while watch.now < end:

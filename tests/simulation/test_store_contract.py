@@ -13,10 +13,10 @@ from typing import Any
 
 import builders
 import pytest
+from builders import refused
 from eip_arbiter.decision.snapshot import (
     Order,
     Phase,
-    Refusal,
     Snapshot,
 )
 from eip_arbiter.ports import (
@@ -242,7 +242,7 @@ def test_nodes_read_the_same_of_both(subject: Subject, cluster_id: str, known: S
     address = granted(
         known,
         order=Order("o-1", builders.N2, force=False, issued_at_ms=NOW, until_ms=NOW + 9),
-        refusal=Refusal(builders.N2, NOW),
+        answers=refused(builders.N2, NOW),
     )
     subject.store.commit(known, address, ())
     status = subject.status(cluster_id)
@@ -254,7 +254,7 @@ def test_nodes_read_the_same_of_both(subject: Subject, cluster_id: str, known: S
         builders.N2,
         NOW + 9,
     )
-    assert found.refused_claimant == builders.N2
+    assert found.answers == refused(builders.N2, NOW)
     assert status.last_reports == {builders.N1: (1, 1), builders.N2: (1, 1)}
     assert status.node_names == {builders.N1: "n1", builders.N2: "n2"}
 

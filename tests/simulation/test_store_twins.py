@@ -10,13 +10,13 @@ from typing import Any
 
 import builders
 import pytest
+from builders import refused
 from eip_arbiter.decision.snapshot import (
     GOING_INSTANCE,
     HistoryEntry,
     Order,
     OrderKind,
     Phase,
-    Refusal,
     Snapshot,
 )
 from eip_arbiter.ports import Store
@@ -159,7 +159,7 @@ class Twins:
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
             recent_moves_ms=rng.choice(((), (self.at_ms,))),
-            refusal=rng.choice((None, Refusal(self._instance(1), self.at_ms))),
+            answers=rng.choice(({}, refused(self._instance(1), self.at_ms))),
             order=rng.choice((None, *self._orders())),
             ended_orders=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )

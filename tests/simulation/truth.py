@@ -232,3 +232,14 @@ def only_claimant_has_quorum(watch: Watch, old: Address, after: Address) -> bool
         and claimant.report.pacemaker.quorate
         and not holder.report.pacemaker.quorate
     )
+
+
+def is_sent(watch: Watch, old: Address, after: Address) -> bool:
+    """Whether an order sends an address to its new holder, or the rest of its group went first."""
+    node = watch.node(after.holder or "")
+    group = [address_of(watch, node.cluster_id, r) for r in node.cluster.configuration.group]
+    return is_ordered(old, after.holder) or any(
+        other.holder == after.holder and other.changed_at_ms > old.changed_at_ms
+        for other in group
+        if other.resource != old.resource
+    )

@@ -180,10 +180,11 @@ class Agent:
 
     def _follow_up(self) -> float:
         s = self._board.sight()
-        self._clean_up.step(s, self._clock.now_ms())
-        owed = frozenset(self._clean_up.resources)
-        if owed != s.owed:
-            self._board.know(owed=owed)
+        self._clean_up.step(s)
+        with self._board.changed:
+            owed = frozenset(self._clean_up.resources)
+            if owed != self._board.glance().owed:
+                self._board.know(owed=owed)
         self._losses.step(s)
         if self._orders.step(s, self._clock.now_ms()):
             self._board.know()

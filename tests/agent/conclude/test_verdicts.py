@@ -9,12 +9,13 @@ import pytest
 from agent.conclude.test_view import ME, PEER, sight, status, with_view
 from eip_agent.conclude.starts import start_verdict
 from eip_agent.conclude.verdicts import (
-    clean_up_reason,
     failure_is_gone,
+    may_start_again,
     monitor_verdict,
     taken_away,
 )
 from eip_agent.remember.sight import NEVER, Sight, Word
+from eip_contract.answer import Answer
 
 LAG = 10.0
 
@@ -35,11 +36,11 @@ def test_a_start_is_granted_by_a_later_status_that_has_seen_the_claim() -> None:
     ("changes", "says"),
     [
         ({"status": None, "status_at": NEVER}, "does not know this cluster"),
-        ({"status_at": 89.0}, "does not know"),
+        ({"status_at": 89.0}, "did not answer"),
         ({"words": {"eip": Word("starting", 90.0, claim=(2, 0))}}, "did not answer"),
         ({"publish_trouble": "dns: x"}, "granted"),
-        ({"status": status(ME, phase="moving")}, "still giving"),
-        ({"status": status(None)}, "still giving"),
+        ({"status": status(ME, phase="moving")}, "EC2 has yet to move"),
+        ({"status": status(None)}, "nobody holds"),
         ({"status": status(PEER)}, "n2 holds 203.0.113.7 by term 3"),
     ],
 )
@@ -50,11 +51,6 @@ def test_a_start_waits_on_anything_less(changes: dict[str, Any], says: str) -> N
 
 
 def test_a_start_that_cannot_be_granted_says_what_is_in_the_way() -> None:
-    nowhere = dataclasses.replace(status(PEER), private_ips={ME: ("10.0.0.10",), PEER: ()})
-    address = dataclasses.replace(nowhere.addresses["eip"], private_ip_index=1)
-    nowhere = dataclasses.replace(nowhere, addresses={"eip": address})
-    verdict = start_verdict(starting(status=nowhere), "eip", LAG)
-    assert "this instance has no private address number 1, says EC2" in verdict.reason
     unknown = dataclasses.replace(status(PEER), last_reports={PEER: (1, 5)})
     verdict = start_verdict(starting(status=unknown), "eip", LAG)
     assert verdict.outcome == "waiting"
@@ -120,68 +116,23 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
         assert start_verdict(dataclasses.replace(whole, **changes), "eip", LAG).outcome == "waiting"
 
 
-def test_a_start_gives_up_when_the_link_to_a_speaking_holder_comes_back() -> None:
-    back = starting(
-        status=status(PEER),
-        pacemaker=with_view(members=("n1",), lost=frozenset({"n2"})),
-        link_changed_at={2: 98.0},
-        advanced_at={PEER: 98.5},
-    )
-    assert start_verdict(back, "eip", LAG).outcome == "refused"
-    less: list[dict[str, Any]] = [
-        {"links": {2: False}},
-        {"links": None},
-        {"link_changed_at": {2: 89.0}},
-        {"link_changed_at": {2: 99.8}},
-        {"advanced_at": {PEER: 97.0}},
-        {"advanced_at": {}},
-        {"began_anew_at": {PEER: 98.5}},  # it has just been booted, and runs nothing
-        {"began_anew_at": {PEER: 88.0}},
-    ]
-    for changes in less:
-        assert start_verdict(dataclasses.replace(back, **changes), "eip", LAG).outcome == "waiting"
-
-
-def test_a_start_gives_up_when_a_member_goes_on_saying_that_it_runs_there() -> None:
-    """Its Pacemaker had crashed, and looks at what runs there after this start only."""
-    unseen = starting(
-        words={"eip": Word("starting", 65.0, claim=(1, 9))},
-        status=status(PEER, refused_claimant=ME),
-        pacemaker=with_view(quorate=True),
-        quorum_mode="majority",
-        advanced_at={PEER: 95.0},
-    )
-    verdict = start_verdict(unseen, "eip", LAG)
-    assert verdict.outcome == "refused"
-    assert "it still runs there, says the node itself" in verdict.reason
-    less: list[dict[str, Any]] = [
-        {"status": status(PEER)},  # nobody has refused it: the holder may be giving the address up
-        {"advanced_at": {PEER: 94.9}},  # its last word may be on the way
-        {"pacemaker": with_view(quorate=True, members=("n1",), lost=frozenset({"n2"}))},
-    ]
-    for changes in less:
-        verdict = start_verdict(dataclasses.replace(unseen, **changes), "eip", LAG)
-        assert verdict.outcome == "waiting"
-
-
-def test_a_start_gives_up_once_the_holder_has_answered_the_claim() -> None:
-    """In a split-brain. After the heal, Pacemaker would take a start that waits for a copy."""
-    cut = starting(
-        status=status(PEER, refused_claimant=ME),
-        pacemaker=with_view(members=("n1",), lost=frozenset({"n2"})),
-        links={2: False},
-        advanced_at={PEER: 99.0},
-    )
-    assert start_verdict(cut, "eip", LAG).outcome == "refused"
-    less: list[dict[str, Any]] = [
-        {"status": status(PEER)},
-        {"status": status(PEER, refused_claimant="i-another")},
-        {"advanced_at": {PEER: 89.0}},  # a refusal of before, and the holder may be dead by now
-    ]
-    quorate = dataclasses.replace(cut.pacemaker, quorate=True)
-    less.append({"quorum_mode": "majority", "pacemaker": quorate})
-    for changes in less:
-        assert start_verdict(dataclasses.replace(cut, **changes), "eip", LAG).outcome == "waiting"
+@pytest.mark.parametrize(
+    ("answer", "outcome", "says"),
+    [
+        (Answer("split", 1, 9), "refused", "split-brain"),
+        (Answer("tag", 1, 9), "refused", "nofailover"),
+        (Answer("paused", 2, 0), "refused", "paused"),
+        (Answer("asked", 1, 9), "waiting", "time to answer"),
+        pytest.param(Answer("split", 1, 8), "waiting", "n2 holds", id="to an earlier start"),
+        pytest.param(Answer("early", 1, 9), "waiting", "n2 holds", id="without the grant"),
+        (Answer("of a later version", 1, 9), "waiting", "newer than this agent"),
+    ],
+)
+def test_a_start_obeys_the_answer_to_its_own_claim(answer: Answer, outcome: str, says: str) -> None:
+    s = starting(status=status(PEER, answers={ME: answer}), now=95.5)
+    verdict = start_verdict(s, "eip", LAG)
+    assert verdict.outcome == outcome
+    assert says in verdict.reason
 
 
 def started(**changes: Any) -> Sight:
@@ -292,34 +243,21 @@ PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
 APART = with_view(members=("n1",), lost=frozenset({"n2"}))
 
 
-@pytest.mark.parametrize(
-    ("changes", "may"),
-    [
-        ({}, True),
-        ({"pacemaker": APART, "advanced_at": {PEER: 99.0}}, False),
-        ({"pacemaker": APART, "advanced_at": {PEER: 89.0}}, True),
-        ({"pacemaker": APART, "status": status(None)}, True),
-        ({"pacemaker": APART, "status": status(ME)}, True),
-        ({"links": {2: False}, "advanced_at": {PEER: 99.0}}, False),
-        ({"publish_trouble": "dns: x"}, False),
-        ({"status_trouble": "dns: x"}, False),
-        ({"status_at": 60.0}, False),
-        ({"pacemaker": with_view(state="unknown")}, False),
-        ({"pacemaker": with_view(state="standby")}, True),
-        ({"pacemaker_trouble": "no answer"}, False),
-        ({"advanced_at": {ME: 79.0}}, False),
-        ({"status": PAUSED}, False),
-        ({"status": dataclasses.replace(PAUSED, paused_until_ms=900)}, True),
-        ({"status": dataclasses.replace(status(ME), paused_until_ms=2_000)}, True),
-    ],
-)
-def test_a_refused_start_is_forgotten_only_once_its_reason_is_gone(
-    changes: dict[str, Any], may: bool
-) -> None:
-    heard = {ME: 99.0, **changes.get("advanced_at", {PEER: 99.0})}
-    refused = dataclasses.replace(sight(status=status(PEER), status_at=99.0), **changes)
-    refused = dataclasses.replace(refused, advanced_at=heard)
-    assert bool(clean_up_reason(refused, "eip", 1_000)) is may
+def test_a_refused_start_is_forgotten_only_when_the_arbiter_says_so() -> None:
+    banned = starting(words={"eip": Word("stopped", 90.0, claim=(1, 9))})
+    free = dataclasses.replace(banned, status=status(PEER, answers={ME: Answer("free", 1, 9)}))
+    assert may_start_again(free, "eip")
+    less: list[dict[str, Any]] = [
+        {"status": status(PEER)},
+        {"status": status(PEER, answers={ME: Answer("split", 1, 9)})},
+        {"status": status(PEER, answers={ME: Answer("free", 1, 8)})},
+        {"now": 111.0},
+        {"publish_trouble": "dns: x"},
+        {"pacemaker": with_view(state="maintenance")},
+        {"pacemaker": with_view(state="pending")},
+    ]
+    for change in less:
+        assert not may_start_again(dataclasses.replace(free, **change), "eip"), change
 
 
 def test_a_failure_that_pacemaker_no_longer_shows_needs_no_clean_up() -> None:
@@ -329,24 +267,11 @@ def test_a_failure_that_pacemaker_no_longer_shows_needs_no_clean_up() -> None:
     assert not failure_is_gone(sight(pacemaker=shown), "eip", since=80.0)
 
 
-def test_a_start_serves_without_its_address_while_ec2_takes_longer_than_it_should() -> None:
-    """By the grant in force, which was read just now: nobody else has one."""
-    late = starting(
-        status=status(ME, phase="moving"), status_at=99.0, moving_since={"eip": 95.0}, now=100.0
-    )
-    verdict = start_verdict(late, "eip", LAG)
-    assert (verdict.outcome, verdict.term, verdict.public_ip) == ("granted", 3, "")
-    assert "EC2 has yet to move 203.0.113.7 here" in verdict.reason
-    less: list[dict[str, Any]] = [
-        {"moving_since": {"eip": 97.0}},
-        {"status_at": 97.0},  # the grant may be another node's by now
-        {"status": status(PEER, phase="moving")},
-        {"status": status(ME, phase="moving", serve_without=False)},
-        {"status": status(ME, phase="moving", denied=True)},  # another node may get it
-        {"words": {"eip": Word("starting", 90.0, claim=(2, 0))}},
-    ]
-    for changes in less:
-        assert start_verdict(dataclasses.replace(late, **changes), "eip", LAG).outcome == "waiting"
+def test_a_start_serves_without_its_address_only_by_an_answer_of_just_now() -> None:
+    early = status(ME, phase="moving", answers={ME: Answer("early", 1, 9)})
+    verdict = start_verdict(starting(status=early, now=96.0), "eip", LAG)
+    assert (verdict.outcome, verdict.public_ip) == ("granted", "")
+    assert start_verdict(starting(status=early, now=97.0), "eip", LAG).outcome == "waiting"
 
 
 def test_a_copy_by_the_metadata_services_word_outlasts_a_grant_of_before() -> None:

@@ -42,7 +42,6 @@ def status(holder: str | None = PEER, **changes: Any) -> ClusterStatus:
         order_id=None,
         order_target=None,
         order_until_ms=0,
-        refused_claimant=None,
     )
     return ClusterStatus(
         version=1,

@@ -103,7 +103,7 @@ def test_without_a_date_the_clock_is_not_judged() -> None:
 
 
 def known(**changes: Any) -> ClusterStatus:
-    address = AddressStatus("eip", PUBLIC_IP, ME, 7, "settled", None, None, 0, None)
+    address = AddressStatus("eip", PUBLIC_IP, ME, 7, "settled", None, None, 0)
     status = ClusterStatus(
         version=1,
         addresses={"eip": address},

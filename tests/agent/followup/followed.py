@@ -12,6 +12,7 @@ from eip_agent.followup.clean_up import CleanUp
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Sight, Word
 from eip_agent.settings import Settings
+from eip_contract.answer import FREE, Answer
 
 
 class Pacemaker:
@@ -32,9 +33,12 @@ def quiet(_sentence: str, **_fields: object) -> None:
 
 def at(now: float, **changes: Any) -> Sight:
     refused = with_view(failed_here=frozenset({"eip"}))
-    base = sight(status=status(PEER), status_at=now, words={"eip": Word("stopped", 0.0)})
+    base = sight(
+        status=status(PEER, answers={ME: Answer(FREE, 1, 9)}),
+        status_at=now,
+        words={"eip": Word("stopped", 0.0)},
+    )
     changes = {"pacemaker": refused, "pacemaker_at": now, "now": now, **changes}
-    changes["advanced_at"] = {ME: now, **changes.get("advanced_at", {})}
     return dataclasses.replace(base, **changes)
 
 

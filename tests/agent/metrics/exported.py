@@ -25,7 +25,6 @@ ADDRESS = AddressStatus(
     order_id=None,
     order_target=None,
     order_until_ms=0,
-    refused_claimant=None,
 )
 STATUS = ClusterStatus(
     version=1, addresses={"eip": ADDRESS}, node_names={ME: "n1", PEER: "n2"}, last_reports={}

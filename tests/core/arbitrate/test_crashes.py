@@ -223,7 +223,7 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     address = cluster.address
     assert cluster.holder == (scenario.holder if done else "n1")
     assert cluster.world.holder() == cluster.holder
-    assert (address.phase, address.order, address.refusal) == (Phase.SETTLED, None, None)
+    assert (address.phase, address.order, address.rival) == (Phase.SETTLED, None, None)
     assert len([m for m in cluster.moves(since) if m.from_interface != m.to_interface]) <= 1
     assert cluster.granted_terms() == list(range(1, address.term + 1))
     assert len(cluster.history("release")) == (scenario.holder is None)

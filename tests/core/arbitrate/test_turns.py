@@ -9,7 +9,6 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.ports import StoreUnansweredError
-from eip_contract.state_item import read_status
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -37,7 +36,6 @@ def test_it_is_not_tried_before_its_turn_and_then_at_once(waiting: Cluster, loca
     assert address.turn_ms >= local.now_ms + AHEAD * STEP_MS
     (failed,) = (text for kind, _, text in local.told.said if kind == "failed")
     assert "EC2's limit on calls lets it have its turn in about 2" in failed
-    assert read_status(waiting.item()).addresses["eip"].turn_ms == address.turn_ms
     local.forget()
     local.hear(waiting.claims("n2"), after_seconds=policy.retry_ms / 1000)
     assert MOVE not in local.calls.made

@@ -112,14 +112,14 @@ class TestAnAddress:
         watched.look(1)
         assert watched.problems == ""
 
-    def test_whose_service_is_to_wait_for_it_is_told_so_to_the_nodes(
+    def test_whose_service_is_to_wait_for_it_is_registered_so(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
-        assert read_status(cluster.item()).addresses["eip"].serve_without
+        assert cluster.address.serve_without
         tag(ec2, allocation(cluster), "serve-without", "no")
         watched.calm()
         watched.look()
-        assert not read_status(cluster.item()).addresses["eip"].serve_without
+        assert not cluster.address.serve_without
 
     def test_that_no_cluster_has_yet_is_refused_with_the_reason(
         self, ec2: Any, cluster: Cluster, local: Local

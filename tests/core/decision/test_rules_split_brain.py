@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from builders import N2, NOW, address, claiming, dead, decided, holding, snapshot
+from builders import N2, NOW, address, claiming, dead, decided, holding, refused, snapshot
 from core.decision.expected import granted_to, kept
 from eip_arbiter.decision.outcome import Note
-from eip_arbiter.decision.snapshot import Refusal, Snapshot
+from eip_arbiter.decision.snapshot import Snapshot
 
 
 class TestR071QuorateSide:
@@ -46,11 +46,11 @@ class TestR072SplitBrain:
         decision = decided(self.answering())
         assert isinstance(decision, Note)
         assert decision.rule == "R072"
-        assert decision.refusal == Refusal(N2, NOW)
+        assert decision.answers[N2] == ("split", 1, 102, NOW)
 
     def test_the_same_refusal_is_noted_once(self) -> None:
         cluster = self.answering()
-        noted = address(refusal=Refusal(N2, NOW - 500))
+        noted = address(answers=refused(N2, NOW - 500))
         again = replace(cluster, addresses={"eip": noted})
         assert kept(decided(again)) == "R072"
 
@@ -79,9 +79,9 @@ class TestR072SplitBrain:
         assert decided(snapshot(after, answers, at=at)).rule == "R072"
 
     def test_the_challenge_is_closed_when_nobody_challenges_any_more(self) -> None:
-        decision = decided(snapshot(at=address(refusal=Refusal(N2, NOW - 9_000))))
+        decision = decided(snapshot(at=address(answers=refused(N2, NOW - 9_000))))
         assert isinstance(decision, Note)
-        assert decision.refusal is None
+        assert not decision.answers
 
 
 def test_what_the_holder_said_before_its_grant_answers_no_challenge() -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, snapshot
+from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, refused, snapshot
 from eip_arbiter.decision.outcome import Grant, Note, Release, ReportSeen
-from eip_arbiter.decision.snapshot import Order, Phase, Refusal
+from eip_arbiter.decision.snapshot import Order, Phase
 from eip_arbiter.decision.transition import InvariantViolatedError, apply, settle
 
 SEEN = (ReportSeen(N2, 1, 102),)
@@ -29,8 +29,8 @@ def test_a_grant_remembers_where_ec2_has_the_address() -> None:
 
 
 def test_a_grant_ends_the_challenge() -> None:
-    refused = address(refusal=Refusal(N2, NOW - 1))
-    assert apply(refused, grant(), POLICY, NOW).refusal is None
+    contested = address(answers=refused(N2, NOW - 1))
+    assert apply(contested, grant(), POLICY, NOW).rival is None
 
 
 @pytest.mark.parametrize("change", [grant(), grant("R080", N1)], ids=["a move", "drift put right"])
@@ -72,9 +72,9 @@ def test_a_release_keeps_the_term_and_the_association_to_remove() -> None:
 
 
 def test_a_note_moves_nothing() -> None:
-    refusal = Refusal(N2, NOW)
+    refusal = refused(N2, NOW)
     after = apply(address(), Note("R072", "a sentence", SEEN, refusal, None), POLICY, NOW)
-    assert after == address(refusal=refusal)
+    assert after == address(answers=refusal)
 
 
 def test_a_grant_without_evidence_is_never_committed() -> None:

@@ -17,10 +17,11 @@ from builders import (
     going,
     holding,
     node,
+    refused,
     snapshot,
     standing_by,
 )
-from eip_arbiter.decision.snapshot import Address, Order, Phase, Refusal, Snapshot
+from eip_arbiter.decision.snapshot import Address, Order, Phase, Snapshot
 from eip_arbiter.fleet.clusters import ClusterState, assess
 from eip_arbiter.fleet.survey import Fleet, Read, look, survey
 from eip_arbiter.looks import Ec2Word, Seen
@@ -55,7 +56,7 @@ CASES: dict[str, tuple[ClusterState, str, str, str]] = {
         "critical", "n1 and n2 run eip at once", "no",
     ),
     "a split-brain": (
-        of(refusal=Refusal(N2, NOW - 9_000)),
+        of(answers=refused(N2, NOW - 9_000)),
         "critical", "split-brain: another node's claim is refused", "yes",
     ),
     "a silent holder": (
@@ -145,7 +146,7 @@ def test_what_a_node_lacks_is_said_once_though_two_ask_about_it() -> None:
 
 def test_the_service_comes_before_the_nodes_and_the_pause_last() -> None:
     cluster = replace(
-        snapshot(N1_RUNS, claiming(), at=address(refusal=Refusal(N2, NOW - 9_000))),
+        snapshot(N1_RUNS, claiming(), at=address(answers=refused(N2, NOW - 9_000))),
         paused_until_ms=NOW + 3_600_000,
         paused_by="by alice: kernel update",
     )

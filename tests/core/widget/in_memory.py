@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from builders import N1, N2, N3, NOW, POLICY, address, holding, snapshot, standing_by
-from eip_arbiter.decision.snapshot import Node, Order, Refusal
+from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
+from eip_arbiter.decision.snapshot import Node, Order
 from eip_arbiter.fleet.survey import Read
 from eip_arbiter.looks import Outside, Seen, Unready
 from eip_arbiter.ports import HistoryLine
@@ -84,7 +84,7 @@ def ill() -> list[Read]:
             "payments",
             runs(**lost),
             waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
-            at={"refusal": Refusal(N2, NOW - 93_000)},
+            at={"answers": refused(N2, NOW - 93_000)},
         ),
         cluster("mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",))),
         replace(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, TypeVar
 
 from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Problems
@@ -64,11 +63,14 @@ class ResourceState:
     `for_ms` is measured by the node's own monotonic clock and only ever delays a decision: two
     machines' clocks are never compared.
 
-    The rest is what Pacemaker's scheduler would do, None where it could not be asked: `could_run`,
+    Next is what Pacemaker's scheduler would do, None where it could not be asked: `could_run`,
     whether the resource would run on this node if all others failed; `next_node`, on which node it
     would run if the address's holder failed (without one, the node on which Pacemaker has it),
     empty for nowhere; it may be a remote node. `why_not` says why one of them is no good news. No
     decision by itself rests on these; readiness and orders do.
+
+    `claim` is the `seq` of the first report of a start, while that start waits and while its failure
+    bans this node. `group` is Pacemaker's group or clone, if another watched resource is in it too.
     """
 
     state: str
@@ -76,6 +78,8 @@ class ResourceState:
     could_run: bool | None = None
     next_node: str | None = None
     why_not: str = ""
+    claim: int | None = None
+    group: str = ""
 
     def to_detail(self) -> dict[str, Any]:
         """As a report carries it; what is not known is left out."""
@@ -86,6 +90,10 @@ class ResourceState:
             raw["next_node"] = self.next_node
         if self.why_not:
             raw["why_not"] = self.why_not
+        if self.claim is not None:
+            raw["claim"] = self.claim
+        if self.group:
+            raw["group"] = self.group
         return raw
 
 
@@ -242,28 +250,25 @@ def _resources(p: Problems, value: Any) -> dict[str, ResourceState]:
     resources = {}
     for name, entry in p.mapping("resources", value, MAX_RESOURCES).items():
         p.text("resources (a name)", name, NAME)
-        where = f"resources.{name[:64]!a}"
-        raw = p.mapping(where, entry, 8)
-        resources[name] = ResourceState(
-            state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
-            for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
-            could_run=_optional(raw.get("could_run"), partial(p.flag, f"{where}.could_run")),
-            next_node=_optional(raw.get("next_node"), partial(_node_or_nowhere, p, where)),
-            why_not=_optional(raw.get("why_not"), partial(_why_not, p, where)) or "",
-        )
+        resources[name] = _resource(p, f"resources.{name[:64]!a}", entry)
     return resources
 
 
-def _optional(value: Any, read: Callable[[Any], _T]) -> _T | None:
-    return None if value is None else read(value)
+def _resource(p: Problems, where: str, value: Any) -> ResourceState:
+    raw = p.mapping(where, value, 8)
 
+    def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
+        return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
 
-def _node_or_nowhere(p: Problems, where: str, value: Any) -> str:
-    return "" if value == "" else p.text(f"{where}.next_node", value, NAME)
-
-
-def _why_not(p: Problems, where: str, value: Any) -> str:
-    return p.text(f"{where}.why_not", value, TEXT)
+    return ResourceState(
+        state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
+        for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
+        could_run=optional("could_run", p.flag),
+        next_node="" if raw.get("next_node") == "" else optional("next_node", p.text, NAME),
+        why_not=optional("why_not", p.text, TEXT) or "",
+        claim=optional("claim", p.whole, 0, MAX_COUNTER),
+        group=optional("group", p.text, NAME) or "",
+    )
 
 
 def _failing(p: Problems, value: Any) -> tuple[str, ...]:

@@ -11,6 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from eip_contract import answer as reasons
+from eip_contract.answer import Answer
 from eip_contract.fields import MAX_COUNTER
 
 STATE_SORT_KEY = "state"
@@ -62,24 +64,16 @@ NO_PRIVATE_IP = -1
 KIND = "kd"
 """How AWS has the address; not there of an Elastic IP."""
 
-DENIED = "no"
-"""The term whose move EC2 has said no to; not there before one."""
-
-TURN = "tu"
-"""Before that EC2's limit on calls has no room for its move; not there where it does not wait."""
-
-WAITS = "w"
-"""True where the service must not start before EC2 has moved the address; not there elsewhere."""
 
 ORDER = "o"
-REFUSAL = "rf"
+ANSWERS = "an"
+"""By instance id, the fields of an `Answer`; not there while nobody asks."""
 
-# Of an order, and of a refusal.
+# Of an order.
 ORDER_ID = "id"
 ORDER_TARGET = "to"
 ORDER_UNTIL = "u"
 ORDER_CANCELLED = "x"
-REFUSED_CLAIMANT = "c"
 
 SETTLED, MOVING = "settled", "moving"
 LATE_MS = 5_000
@@ -98,18 +92,16 @@ class AddressStatus:
     order_id: str | None
     order_target: str | None
     order_until_ms: int
-    refused_claimant: str | None
     order_cancelled: bool = False
     private_ip_index: int = 0
     allocation_id: str = ""
-    serve_without: bool = True
-    """Whether the service may start before EC2 has moved the address."""
 
-    denied: bool = False
-    """Whether EC2 said no to the move under way, not that it cannot now."""
+    answers: Mapping[str, Answer] = field(default_factory=dict)
 
-    turn_ms: int = 0
-    """When the move is tried again, where EC2's limit on calls makes it wait; 0 elsewhere."""
+    @property
+    def is_contested(self) -> bool:
+        """Whether another node than its holder claimed it, and the holder has to go on answering."""
+        return any(answer.is_split_brain for answer in self.answers.values())
 
     @property
     def shown_ip(self) -> str:
@@ -125,8 +117,7 @@ class ClusterStatus:
     last; a reader that watches it advance knows that the other node still speaks. `paused_until_ms`
     is 0 where the cluster is not paused; `table_id` is "" where an older version made the item.
     `late` are the instances whose last report was delivered too late to tell that they speak now;
-    `former` has the last reports of those that were forgotten. `facts` are what EC2 said of each
-    instance, as it was registered: a reader only sees that they changed. `own_elastic_ips` are by
+    `former` has the last reports of those that were forgotten. `own_elastic_ips` are by
     instance and private address those that are none of the cluster's, as EC2 said last;
     `endangered` are by instance those of them that an address of the cluster would throw off.
     `private_ips` are by instance those of the interface that gets addresses, which is in
@@ -142,7 +133,6 @@ class ClusterStatus:
     table_id: str = ""
     late: frozenset[str] = frozenset()
     former: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    facts: Mapping[str, object] = field(default_factory=dict)
     own_elastic_ips: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     endangered: Mapping[str, str] = field(default_factory=dict)
     private_ips: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -151,6 +141,21 @@ class ClusterStatus:
     takes_any: frozenset[str] = frozenset()
     interface_ids: Mapping[str, str] = field(default_factory=dict)
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
+
+    def answer(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Answer | None:
+        """The answer to the claim that began with this `(incarnation, seq)`; None if it is unheard.
+
+        What was said to an earlier claim, even a grant, says nothing about this one.
+        """
+        address, heard = self.addresses.get(resource), self.last_reports.get(instance_id)
+        if address is None or heard is None or heard < claim:
+            return None
+        written, is_holder = address.answers.get(instance_id), address.holder == instance_id
+        if is_holder and address.phase == SETTLED:
+            return Answer(reasons.HELD)
+        if written and written.is_for(claim) and (is_holder or written.verdict != reasons.YOURS):
+            return written
+        return Answer(reasons.MOVING if is_holder else reasons.OPEN)
 
     def lacks_place(self, instance_id: str, resource: str) -> str:
         """Why the address cannot come to the instance, as EC2 described that last; "" if it can."""
@@ -241,7 +246,6 @@ def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
         table_id=_text(plain.get(TABLE_ID, "")),
         late=frozenset(i for i, record in reports.items() if record.get(LATE, 0) > LATE_MS),
         former={i: _order(raw) for i, raw in plain.get(FORMER, {}).items()},
-        facts=plain.get(MEMBERS, {}),
         own_elastic_ips={
             i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(MEMBERS, {}).items()
         },
@@ -289,7 +293,6 @@ def _endangered(plain: Mapping[str, Any]) -> dict[str, str]:
 
 def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
     order = raw.get(ORDER) or {}
-    refusal = raw.get(REFUSAL) or {}
     return AddressStatus(
         resource=resource,
         public_ip=_text(raw[PUBLIC_IP]),
@@ -300,10 +303,10 @@ def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
         order_target=_text_or_none(order.get(ORDER_TARGET)),
         order_until_ms=_number(order.get(ORDER_UNTIL, 0)),
         order_cancelled=bool(order.get(ORDER_CANCELLED, False)),
-        refused_claimant=_text_or_none(refusal.get(REFUSED_CLAIMANT)),
         private_ip_index=_number(raw.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_text(raw.get(ALLOCATION, "")),
-        serve_without=not raw.get(WAITS, False),
-        denied=raw.get(DENIED) == raw[TERM],
-        turn_ms=_number(raw.get(TURN, 0)),
+        answers={
+            instance: Answer(_text(reason), *map(_number, numbers[:3]))
+            for instance, (reason, *numbers) in raw.get(ANSWERS, {}).items()
+        },
     )

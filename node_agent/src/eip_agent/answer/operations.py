@@ -91,10 +91,9 @@ class Operations:
                 grant = verdict.term, verdict.public_ip, verdict.table_id
                 word = Word("started", now, word.claim, *grant, unread=verdict.unread)
                 self._board.set_word(resource, word)
-                self._clean_up.settled(resource)
             else:
                 # Pacemaker remembers it as failed in either case, by our answer or by its time-out.
-                self._clean_up.note(resource, now, began)
+                self._ban(resource)
                 if verdict is not _OVERTAKEN:
                     self._board.set_word(resource, Word("stopped", now))
             self._reporter.pulse()
@@ -109,6 +108,12 @@ class Operations:
         )
         outcome = "granted" if granted else "refused"
         return {**self._told(verdict), "outcome": outcome}
+
+    def _ban(self, resource: str) -> None:
+        """Pacemaker bans this node for what it is told now: the next report must go on asking."""
+        with self._board.changed:
+            self._clean_up.note(resource, time.monotonic())
+            self._board.know(owed=frozenset(self._clean_up.resources))
 
     def _await_grant(self, resource: str, word: Word, deadline: float, alive: Alive) -> Verdict:
         """Waits for a final verdict; a refusal must outlive one more look at the state."""
@@ -173,8 +178,8 @@ class Operations:
             # With migration-threshold=1 that failure would keep the node from ever taking over.
             text = "The address is lost"
             self._say(text, priority=LOG_WARNING, resource=resource, reason=verdict.reason)
+            self._ban(resource)
             self._board.set_word(resource, Word("stopped", time.monotonic(), lost=verdict.reason))
-            self._clean_up.note(resource, time.monotonic())
         return self._told(verdict)
 
     def _told(self, verdict: Verdict) -> dict[str, Any]:

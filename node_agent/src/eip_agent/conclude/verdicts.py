@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from eip_contract.answer import DENIED, FREE, HELD, OPEN, Answer
 from eip_contract.state_item import SETTLED
 
 from eip_agent.conclude.presence import (
@@ -27,9 +28,6 @@ from eip_agent.remember.sight import NEVER, Sight
 if TYPE_CHECKING:
     from eip_contract.state_item import AddressStatus
 
-SILENT_SECONDS = 10.0
-HEARD_SECONDS = 20.0
-"""A calm node reports every 10 s and reads every 5 s what was taken in of that."""
 
 UNREGISTERED_SECONDS = 10.0
 """So long a first report may take to be in the state that is read."""
@@ -64,8 +62,7 @@ def monitor_verdict(s: Sight, resource: str, now_epoch_ms: int, lag_seconds: flo
     if address is not None and address.holder is not None and s.status_at > word.at:
         if address.holder == s.instance_id:
             if readable:
-                held = f"held by term {address.term}"
-                return Verdict("holds", held, address.term, word.public_ip)
+                return _as_holder(s, resource, address)
         elif _is_outlived(s, resource, address):
             if _comes_here_by_order(s, address):
                 text = f"an operator's order moves {address.public_ip} here"
@@ -74,11 +71,20 @@ def monitor_verdict(s: Sight, resource: str, now_epoch_ms: int, lag_seconds: flo
             if ordered and address.order_until_ms > now_epoch_ms:
                 text = f"an operator's order moves {address.public_ip} to {s.holder_name(address)}"
                 return Verdict("holds", f"{text}; Pacemaker is asked to follow", word.term)
-            return Verdict("lost", held_by(s, address), address.term)
+            return Verdict("lost", s.sentence(address, Answer(OPEN)), address.term)
     if is_absent(s, resource, word.associated_at + lag_seconds):
         text = f"the metadata service says that {word.public_ip} is not on this instance"
         return Verdict("lost", text, word.term)
     return Verdict("unknown", s.status_trouble or "nothing says otherwise", word.term)
+
+
+def _as_holder(s: Sight, resource: str, address: AddressStatus) -> Verdict:
+    """A copy that EC2 refuses its address makes way for a node that may get it."""
+    answer = s.answer(resource)
+    if answer is not None and answer.reason == DENIED:
+        return Verdict("lost", s.sentence(address, answer), address.term)
+    held = f"held by term {address.term}"
+    return Verdict("holds", held, address.term, s.words[resource].public_ip)
 
 
 def _is_outlived(s: Sight, resource: str, address: AddressStatus) -> bool:
@@ -146,70 +152,12 @@ def is_seen_now(s: Sight) -> bool:
     return s.pacemaker.state in SETTLED_STATES and not s.pacemaker_trouble
 
 
-@dataclass(frozen=True)
-class Circumstances:
-    """What a start here depends on: if it changes, another try may end otherwise."""
-
-    grant: tuple[object, ...]
-    facts: object
-    paused: bool
-    readable: bool
-    heard: bool
-    membership: tuple[frozenset[str], frozenset[str]]
-
-
-def circumstances(s: Sight, resource: str, now_epoch_ms: int) -> Circumstances:
-    """What a start of this resource here would meet now.
-
-    Args:
-        s: what is known.
-        resource: the resource.
-        now_epoch_ms: AWS's time, which tells whether a pause is over.
-    """
-    address = s.address(resource)
-    status, whole = s.status, frozenset(s.pacemaker.members)
-    grant = () if address is None else (address.holder, address.term, address.phase)
-    return Circumstances(
-        grant=grant if status is None else (status.table_id, *grant),
-        # By EC2's tags and addresses the control plane may pass this node over, or no more.
-        facts=None if status is None else status.facts.get(s.instance_id),
-        paused=status is not None and status.paused_until_ms > now_epoch_ms,
-        readable=s.now - s.status_at < READABLE_SECONDS and not s.status_trouble,
-        heard=s.now - s.advanced_at.get(s.instance_id, NEVER) < HEARD_SECONDS,
-        membership=(whole, lost_peers(s)),
-    )
-
-
-def clean_up_reason(s: Sight, resource: str, now_epoch_ms: int) -> str:
-    """Why the failure of a refused start may be forgotten now; empty while it may not.
-
-    Only with the control plane answering, and taking in what this node says: otherwise the next
-    start would only be refused as well, as it would while the cluster is paused. Forgetting lets
-    Pacemaker start the resource here again, so it must know what runs on the holder, or the holder
-    must have gone silent.
-    """
-    address, found = s.address(resource), circumstances(s, resource, now_epoch_ms)
-    answers = found.readable and found.heard and not s.publish_trouble
-    acts = is_seen_now(s) and s.pacemaker.state != "maintenance"
-    if address is None or not answers or not acts:
-        return ""
-    is_here = address.holder == s.instance_id and address.phase == SETTLED
-    if found.paused and not is_here:
-        return ""
-    return _why_another_start_may_end_otherwise(s, resource, address)
-
-
-def _why_another_start_may_end_otherwise(s: Sight, resource: str, address: AddressStatus) -> str:
-    """Where the membership is not whole, a node that stays dead must not be waited for."""
-    if not lost_peers(s):
-        return "the membership is whole"
-    if address.holder in (None, s.instance_id):
-        return "no other node holds the address"
-    if not is_behind_a_cut(s, resource):
-        return f"{s.holder_name(address)} is in sight"
-    if s.now - s.advanced_at.get(address.holder, NEVER) >= SILENT_SECONDS:
-        return f"{s.holder_name(address)} has been silent for {SILENT_SECONDS:g} s"
-    return ""
+def may_start_again(s: Sight, resource: str) -> bool:
+    """Whether the arbiter refuses this node no longer, and Pacemaker can be told so now."""
+    answer = s.answer(resource)
+    is_free = answer is not None and answer.reason in (FREE, HELD)
+    is_current = s.now - s.status_at < READABLE_SECONDS and not s.publish_trouble
+    return is_free and is_current and is_seen_now(s) and s.pacemaker.state != "maintenance"
 
 
 def failure_came_back(s: Sight, resource: str) -> bool:
@@ -237,10 +185,3 @@ def failure_is_gone(s: Sight, resource: str, since: float) -> bool:
     settled = s.pacemaker_at > since + SETTLING_SECONDS
     known = s.pacemaker.state in ("online", "standby")
     return settled and known and resource not in s.pacemaker.failed_here
-
-
-def held_by(s: Sight, address: AddressStatus) -> str:
-    """Short, since Pacemaker keeps some 120 characters of it."""
-    text = f"{s.holder_name(address)} holds {address.public_ip} by term {address.term}"
-    seen = s.advanced_at.get(address.holder or "")
-    return text if seen is None else f"{text}, heard of {max(0.0, s.now - seen):.1f} s ago"

@@ -10,6 +10,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from eip_contract.fields import NAME
 from eip_contract.state_item import SETTLED
 
 if TYPE_CHECKING:
@@ -162,7 +163,7 @@ def cadence_seconds(
     addresses = s.status.addresses.values() if s.status else ()
     mine = [address for address in addresses if address.holder == s.instance_id]
     # A move that was not finished is resumed by the next report.
-    challenged = any(each.refused_claimant or each.phase != SETTLED for each in mine)
+    challenged = any(each.is_contested or each.phase != SETTLED for each in mine)
     # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
     unseen = s.pacemaker_trouble or s.links_unread
     troubled = s.pacemaker.state in ("unknown", "pending") or unseen
@@ -174,7 +175,7 @@ def is_urgent(s: Sight, report: NodeReport) -> bool:
     """Whether an address may come, go or stay by this very report."""
     addresses = s.status.addresses.values() if s.status else ()
     contested = any(
-        each.holder == s.instance_id and (each.refused_claimant or each.phase != SETTLED)
+        each.holder == s.instance_id and (each.is_contested or each.phase != SETTLED)
         for each in addresses
     )
     return report.raises_alarm or report.cause == "release" or contested
@@ -196,6 +197,16 @@ def _is_missed(s: Sight, resource: str) -> bool:
     What refused it may end at any time, and each report is what the control plane acts upon.
     """
     return s.pacemaker.state in SETTLED_STATES and not s.pacemaker.running_on.get(resource)
+
+
+def group_of(s: Sight, resource: str) -> str:
+    """Pacemaker's group around a resource, if another watched resource is in it too."""
+    tops = s.pacemaker.tops
+    members = [name for name, top in tops.items() if top == tops.get(resource)]
+    if len(members) <= 1:
+        return ""
+    # A report cannot carry every name that Pacemaker allows.
+    return tops[resource] if NAME.match(tops[resource]) else min(members)
 
 
 def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:

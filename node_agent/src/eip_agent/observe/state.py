@@ -14,7 +14,7 @@ from eip_agent.remember.sight import NEVER, Sight
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from eip_contract.state_item import AddressStatus, ClusterStatus
+    from eip_contract.state_item import ClusterStatus
 
     from eip_agent.remember.board import Board
     from eip_agent.settings import Settings
@@ -58,12 +58,6 @@ class State:
             else began
             for instance, order in reports.items()
         }
-        began_anew = {
-            instance: s.began_anew_at.get(instance, NEVER)
-            if before.get(instance, order)[0] == order[0]
-            else began
-            for instance, order in reports.items()
-        }
         for address in () if status is None else status.addresses.values():
             old = s.address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
@@ -80,17 +74,14 @@ class State:
         orders = {address.order_id for address in addresses if address.order_id}
         orders_since = {order: s.orders_since.get(order, began) for order in sorted(orders)}
         is_ordered = not orders <= s.orders_since.keys()
-        moving = {a.resource for a in addresses if _comes(a, s.instance_id)}
         self._board.know(
             status=status,
             status_at=began,
-            moving_since={name: s.moving_since.get(name, began) for name in sorted(moving)},
             advanced_at=advanced,
-            began_anew_at=began_anew,
             orders_since=orders_since,
             unregistered_since=self._unregistered_since(s, reports, began),
         )
-        if is_ordered:
+        if is_ordered or s.owed:
             # An order may be over before anybody looks by himself, and Pacemaker moved for good.
             self._board.order_wake.set()
         self._renew_words()
@@ -138,8 +129,3 @@ class State:
                     unread=False,
                 )
                 self._board.set_word(resource, new)
-
-
-def _comes(address: AddressStatus, instance_id: str) -> bool:
-    """Whether the address is this instance's, and EC2 has yet to move it."""
-    return address.holder == instance_id and address.phase != SETTLED

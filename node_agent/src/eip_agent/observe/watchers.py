@@ -174,23 +174,15 @@ class Watchers:
         s = self._board.glance()
         names = {i: name for name, i in s.pacemaker.node_ids.items() if name != s.node_name}
         links, gone = self._read_links(s, names)
-        now = time.monotonic()
         if links != s.links or gone != s.corosync_gone:
             reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
             self._say("Corosync's links changed", reaches=reached, readable=links is not None)
-            before = s.links or {}
-            changed = {i: now for i, up in (links or {}).items() if before.get(i) != up}
             with self._board.changed:
                 seen = self._board.glance().pacemaker
                 if seen.state == "offline" and not gone:
                     # It takes both to say so, and Pacemaker may start before the next look at it.
                     seen = dataclasses.replace(seen, state="unknown")
-                self._board.know(
-                    pacemaker=seen,
-                    links=links,
-                    corosync_gone=gone,
-                    link_changed_at={**s.link_changed_at, **changed},
-                )
+                self._board.know(pacemaker=seen, links=links, corosync_gone=gone)
             self._board.observer_wake.set()
         return self._settings.link_seconds
 

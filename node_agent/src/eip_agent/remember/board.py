@@ -114,6 +114,9 @@ class Board:
     def set_word(self, resource: str, word: Word) -> None:
         """Takes the resource agent's word on a resource, and remembers it on disk."""
         with self.changed:
+            before = self._sight.words.get(resource, word)
+            if word.claim < before.claim:  # the answer to the last start outlasts its end
+                word = dataclasses.replace(word, claim=before.claim)
             words = {**self._sight.words, resource: word}
             try:
                 self.words.save(words)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from eip_contract.answer import Answer
     from eip_contract.state_item import AddressStatus, ClusterStatus
 
 NEVER = float("-inf")
@@ -104,17 +105,15 @@ class Sight:
     nothing or takes long. `last_roles` are
     those of the last settled view, `ran_here_at` tells when the last settled view that showed a
     resource started here began, `contradicted_since` tells since when Pacemaker has shown a
-    resource stopped that was started here, `incomplete_since` since when a part of it runs alone,
-    `link_changed_at` when a link went up or down. `orders_since` tells for each order that stands
+    resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
+    `orders_since` tells for each order that stands
     when it was first read here; `owed` are resources with a refused start that Pacemaker is yet to
     forget.
-    `advanced_at` tells for each instance when its last report was seen to advance, `began_anew_at`
-    when its agent was seen to have another life than before (`NEVER` for never), `absent`
+    `advanced_at` tells for each instance when its last report was seen to advance, `absent`
     for each resource when the metadata service first and last said, in one row of reads, that its
     address is not here, `arrivals` for each one that starts when the metadata service last said so
     since the start began, and since when it has said that the address is here (`NEVER` for never).
-    `moving_since`: for each resource whose address is granted to this instance, and is still on its
-    way, since when that was read. `unregistered_since`: since when the state, as far as it could be
+    `unregistered_since`: since when the state, as far as it could be
     read, does not have this instance, None while it does. `publish_trouble` and `status_trouble`
     are empty while the control plane answers, `pacemaker_trouble` while Pacemaker does.
     """
@@ -137,14 +136,11 @@ class Sight:
     ran_here_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    link_changed_at: Mapping[int, float] = dataclasses.field(default_factory=dict)
     words: Mapping[str, Word] = dataclasses.field(default_factory=dict)
     status: ClusterStatus | None = None
     status_at: float = NEVER
     unregistered_since: float | None = None
-    moving_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     advanced_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    began_anew_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     public_ips: tuple[str, ...] | None = None
     orders_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     absent: Mapping[str, tuple[float, float]] = dataclasses.field(default_factory=dict)
@@ -157,6 +153,18 @@ class Sight:
     def address(self, resource: str) -> AddressStatus | None:
         """What the control plane last said of a resource's address."""
         return None if self.status is None else self.status.addresses.get(resource)
+
+    def answer(self, resource: str) -> Answer | None:
+        """The arbiter's answer to the last start here, as read since the resource agent's word."""
+        word = self.words.get(resource, Word("stopped", NEVER))
+        if self.status is None or self.status_at <= word.at:
+            return None
+        return self.status.answer(self.instance_id, resource, word.claim)
+
+    def sentence(self, address: AddressStatus, answer: Answer) -> str:
+        """An answer in words."""
+        holder = self.holder_name(address) or "nobody"
+        return answer.sentence(address.public_ip, holder, address.term)
 
     def holder_name(self, address: AddressStatus) -> str:
         """The holder's node name where the control plane knows it, else its instance id."""

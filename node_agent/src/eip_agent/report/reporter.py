@@ -162,18 +162,21 @@ class Reporter:
                 Suspect(name, self._for_ms(f"peer {name}", "lost", s.now))
                 for name in sorted(suspects)[:MAX_NODES]
             ),
-            resources={
-                name: view.with_chance(
-                    s, name, ResourceState(state, self._lasts_ms(s, name, state, shown_ms))
-                )
-                for name, state in states.items()
-            },
+            resources={n: self._resource(s, n, state, shown_ms) for n, state in states.items()},
             awaiting=pending,
             failing=view.failing(s),
             public_ips=_shown(s),
             order=self._orders.progress,
         )
         return dataclasses.replace(report, cause=view.cause(self.last, report))
+
+    def _resource(self, s: Sight, name: str, state: str, shown_ms: int) -> ResourceState:
+        word, claim = s.words.get(name), None
+        if name in s.owed or (word and word.state == "starting"):
+            claim = word.claim[1] if word and word.claim[0] == self._incarnation else 0
+        for_ms = self._lasts_ms(s, name, state, shown_ms)
+        said = ResourceState(state, for_ms, claim=claim, group=view.group_of(s, name))
+        return view.with_chance(s, name, said)
 
     def lasts_seconds(self) -> dict[str, float]:
         """For how long each state has been what it is: `pacemaker`, `quorum` and `health`."""

@@ -100,7 +100,7 @@ def split_brain(
     snapshot: Snapshot, address: Address, rule: str, sentence: str, at_ms: int
 ) -> Announcement:
     """Another node claims the address of a holder that answers."""
-    claimant = snapshot.nodes.get(address.refusal.claimant) if address.refusal else None
+    claimant = snapshot.nodes.get(address.rival or "")
     more = {"claimant": _node(claimant), "rule": rule}
     return _about(SPLIT_BRAIN, snapshot, address, at_ms, sentence, **more)
 

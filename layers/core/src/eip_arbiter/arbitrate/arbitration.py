@@ -261,8 +261,8 @@ class Arbiter:
     def _commit(self, snapshot: Snapshot, address: Address, change: Change) -> Snapshot:
         now = self.clock()
         after = apply(address, change, self.policy, now)
-        line = None
-        if not isinstance(change, Resume):  # The line of the grant says it all.
+        line, is_quiet = None, isinstance(change, Note) and change.quiet
+        if not is_quiet and not isinstance(change, Resume):  # The line of the grant says it all.
             kind = "note" if isinstance(change, Note) else "grant" if after.holder else "release"
             sentence = f"{change.rule}: {change.sentence}"
             line = narrating.line(snapshot, after, kind=kind, at_ms=now, sentence=sentence)
@@ -273,6 +273,12 @@ class Arbiter:
                 change.rule, f"not done, a newer report is there: {change.sentence}", **facts
             )
             return snapshot
+        if is_quiet:
+            told = ", ".join(f"{i}: {answer.reason}" for i, answer in after.answers.items())
+            self.telemetry.kept(
+                change.rule, f"{change.sentence} (answers: {told or 'none'})", **facts
+            )
+            return outcome.snapshot
         self.telemetry.decided(change.rule, change.sentence, **facts)
         if not isinstance(change, Note):
             return self.settler.settle(
@@ -281,7 +287,7 @@ class Arbiter:
                 change.sentence,
                 look=address.phase is Phase.SETTLED,
             )
-        if change.refusal and change.refusal != address.refusal:
+        if after.rival and not address.rival:
             self.telemetry.count("SplitBrain", snapshot.cluster_id)
             self.announcer.announce(
                 announcing.split_brain(

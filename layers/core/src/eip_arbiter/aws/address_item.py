@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from eip_contract import state_item as key
+from eip_contract.answer import Answer
 
 from eip_arbiter.decision.snapshot import (
     ELASTIC_IP,
@@ -13,11 +14,10 @@ from eip_arbiter.decision.snapshot import (
     Order,
     OrderKind,
     Phase,
-    Refusal,
     id_mark,
 )
 
-DENIALS = "dn"
+DENIALS, DENIED, TURN, WAITS = "dn", "no", "tu", "w"
 
 
 def from_address(address: Address) -> dict[str, Any]:
@@ -33,7 +33,7 @@ def from_address(address: Address) -> dict[str, Any]:
         if address.private_ip_index is None
         else address.private_ip_index,
         key.KIND: address.kind if address.kind != ELASTIC_IP else "",
-        key.WAITS: not address.serve_without,
+        WAITS: not address.serve_without,
         key.HOLDER: address.holder,
         "as": address.association_id,
         "e": address.interface_id,
@@ -41,11 +41,11 @@ def from_address(address: Address) -> dict[str, Any]:
         "ch": address.changed_at_ms,
         "r": address.rule,
         key.ORDER: address.order and from_order(address.order),
-        key.REFUSAL: (r := address.refusal) and {key.REFUSED_CLAIMANT: r.claimant, "at": r.at_ms},
+        key.ANSWERS: {instance: list(answer) for instance, answer in address.answers.items()},
         "mv": list(address.recent_moves_ms),
         DENIALS: address.denials,
-        key.DENIED: address.denied_term,
-        key.TURN: address.turn_ms,
+        DENIED: address.denied_term,
+        TURN: address.turn_ms,
         "gf": address.goes_first,
         "eo": list(address.ended_orders),
     }
@@ -72,12 +72,12 @@ def to_address(resource: str, raw: Mapping[str, Any]) -> Address:
         rule=raw.get("r", ""),
         order=_to_order(raw.get(key.ORDER)),
         ended_orders=_to_marks(raw.get("eo", [])),
-        refusal=_to_refusal(raw.get(key.REFUSAL)),
+        answers={i: Answer(*fields) for i, fields in raw.get(key.ANSWERS, {}).items()},
         recent_moves_ms=tuple(raw.get("mv", ())),
         denials=raw.get(DENIALS, 0),
-        denied_term=raw.get(key.DENIED, 0),
-        serve_without=not raw.get(key.WAITS, False),
-        turn_ms=raw.get(key.TURN, 0),
+        denied_term=raw.get(DENIED, 0),
+        serve_without=not raw.get(WAITS, False),
+        turn_ms=raw.get(TURN, 0),
         goes_first=raw.get("gf", False),
     )
 
@@ -118,7 +118,3 @@ def _to_order(raw: Mapping[str, Any] | None) -> Order | None:
         holder=raw.get("h", ""),
         cancelled=raw.get(key.ORDER_CANCELLED, False),
     )
-
-
-def _to_refusal(raw: Mapping[str, Any] | None) -> Refusal | None:
-    return None if raw is None else Refusal(raw[key.REFUSED_CLAIMANT], raw["at"])

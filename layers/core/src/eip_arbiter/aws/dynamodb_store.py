@@ -14,7 +14,7 @@ from eip_contract import state_item as key
 from eip_contract.report import NodeReport
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.address_item import DENIALS, from_address
+from eip_arbiter.aws.address_item import DENIALS, TURN, from_address
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
 from eip_arbiter.aws.turns import Turns
@@ -228,7 +228,7 @@ class DynamoDbStore(StateTable):
         }
         waited = ""
         if granted.turn_ms:
-            names["#tu"], values[":tu"], waited = key.TURN, address.turn_ms, f", {path}.#tu = :tu"
+            names["#tu"], values[":tu"], waited = TURN, address.turn_ms, f", {path}.#tu = :tu"
         outcome = self._update(
             snapshot.cluster_id,
             f"SET {path}.#p = :settled, {path}.ch = :now, {path}.#as = :as, {path}.#e = :e,"

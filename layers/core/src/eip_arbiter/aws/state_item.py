@@ -153,8 +153,14 @@ def from_report(report: LastReport) -> dict[str, Any]:
 
 
 def _from_chance(resource: ResourceState) -> list[Any]:
-    """What the scheduler would do, without what is not said at the end."""
-    said = [resource.could_run, resource.next_node, resource.why_not]
+    """The optional fields, without what is not said at the end."""
+    said = [
+        resource.could_run,
+        resource.next_node,
+        resource.why_not,
+        resource.claim,
+        resource.group,
+    ]
     while said and said[-1] in (None, ""):
         said.pop()
     return said

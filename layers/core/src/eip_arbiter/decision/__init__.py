@@ -2,13 +2,14 @@
 
 Nothing below this package reads a clock, a setting, the network or a log. `rules.py` is the table,
 `case.py` the questions it asks, `snapshot.py` what is known, `outcome.py` what can come of it, and
-`transition.py` what an outcome makes of an address.
+`transition.py` what an outcome makes of an address. `answers.py` is what the nodes are told.
 """
 
 from __future__ import annotations
 
+from eip_arbiter.decision.answers import answered
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Decision
+from eip_arbiter.decision.outcome import Decision, Keep
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.rules import RULES, first_of
 from eip_arbiter.decision.snapshot import Snapshot
@@ -29,4 +30,5 @@ def decide(snapshot: Snapshot, resource: str, policy: Policy, now_ms: int) -> De
         The decision of the first rule that applies; the last rule always does.
     """
     case = Case(snapshot, snapshot.addresses[resource], policy, now_ms)
-    return first_of(RULES, case)
+    decision = first_of(RULES, case)
+    return answered(case, decision) if isinstance(decision, Keep) else decision

@@ -63,7 +63,25 @@ class Case:
     @cached_property
     def claimant(self) -> Node | None:
         """The claimant to grant to: the best one that is not passed over."""
-        return next((node for node in self.claimants if not self.passed_over(node)), None)
+        fit = [node for node in self.claimants if not self.passed_over(node)]
+        return min(fit, key=lambda node: not self.leads_group(node), default=None)
+
+    @property
+    def group_leader(self) -> Node | None:
+        """The claimant, if the address's group has begun to move there."""
+        return self.claimant if self.claimant and self.leads_group(self.claimant) else None
+
+    def leads_group(self, node: Node) -> bool:
+        """Whether the last grant in the address's group went to this node, which still wants it."""
+        states = node.report.resources if node.report else {}
+        own = states.get(self.address.resource)
+        if own is None or not own.group:
+            return False
+        addresses = self.snapshot.addresses
+        group = [addresses[r] for r in states if r in addresses and states[r].group == own.group]
+        last = max(self.address, *group, key=lambda address: address.changed_at_ms)
+        ordered = last.order and last.order.target == node.instance_id and not last.order.cancelled
+        return last.holder == node.instance_id and (ordered or claims.is_claim(node, last.resource))
 
     def passed_over(self, node: Node) -> str | None:
         """Why the address never goes to this node by itself, or None."""

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from eip_arbiter.decision.snapshot import Order, Refusal, Snapshot
+from eip_contract.answer import Answer
+
+from eip_arbiter.decision.snapshot import Order, Snapshot
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,13 +40,14 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """The address stays; what is remembered of a refused challenge or of an order changes."""
+    """The address stays; an answer or an order changes. One that is `quiet` makes no history."""
 
     rule: str
     sentence: str
     rested_on: tuple[ReportSeen, ...]
-    refusal: Refusal | None
+    answers: Mapping[str, Answer]
     order: Order | None
+    quiet: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,16 +12,18 @@ from dataclasses import replace
 from eip_arbiter.decision import orders
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Release, Resume
-from eip_arbiter.decision.snapshot import Node, OrderKind, Phase, Refusal
+from eip_arbiter.decision.snapshot import Node, OrderKind, Phase
 
 Rule = Callable[[Case], Decision | None]
 
 
 def r010_paused(case: Case) -> Decision | None:
-    """The cluster is paused: only an order, or a move that was granted before, goes on."""
+    """The cluster is paused: only an order goes on, or a move or a group that is on its way."""
     until_ms, order = case.snapshot.paused_until_ms, case.address.order
     if case.now_ms >= until_ms or _goes_on(case) or r020_order(case):
         return None
+    if case.group_leader:
+        return r073_group(case)
     would = first_of(AUTOMATIC, case)
     wanted = order.target if order and not order.cancelled else None
     if isinstance(would, Grant) and would.holder == wanted:
@@ -70,7 +72,7 @@ def _end(case: Case, sentence: str) -> Decision | None:
         if case.now_ms < case.snapshot.paused_until_ms or case.is_moving_in_time:
             return None
         return replace(would, sentence=f"{sentence}; {would.sentence}", ends_order=True)
-    return Note("R020", sentence, case.rested_on, refusal=case.address.refusal, order=None)
+    return Note("R020", sentence, case.rested_on, case.address.answers, order=None)
 
 
 def r030_moving(case: Case) -> Decision | None:
@@ -116,7 +118,7 @@ def _goes_on(case: Case) -> bool:
 def r040_flap_brake(case: Case) -> Decision | None:
     """Too many automatic moves lately, another one is due, and the holder still runs it."""
     moves = case.moves_in_window
-    if moves < case.policy.brake_moves or not case.holder_runs:
+    if moves < case.policy.brake_moves or not case.holder_runs or case.group_leader:
         return None
     would = first_of(AUTOMATIC[1:], case)
     if not isinstance(would, Grant) or would.holder == case.address.holder:
@@ -176,6 +178,14 @@ def r071_quorate_side(case: Case) -> Decision | None:
     return _grant(case, "R071", case.claimant, why)
 
 
+def r073_group(case: Case) -> Decision | None:
+    """Another node claims, and was granted another address of the same group more recently."""
+    if case.group_leader is None:
+        return None
+    why = f"the rest of its group has left {_holder(case)}"
+    return _grant(case, "R073", case.group_leader, why)
+
+
 def r080_drift(case: Case) -> Decision | None:
     """The holder claims, and its own metadata service says that the address is not there.
 
@@ -205,10 +215,7 @@ def r072_split_brain(case: Case) -> Decision | None:
         f"{holder} keeps {_it(case)}: it answers, so {claimant.name}'s claim is a split-brain and "
         f"is refused; Pacemaker will stop the resource on {claimant.name}"
     )
-    if case.address.refusal and case.address.refusal.claimant == claimant.instance_id:
-        return Keep("R072", sentence)
-    refusal = Refusal(claimant=claimant.instance_id, at_ms=case.now_ms)
-    return Note("R072", sentence, case.rested_on, refusal=refusal, order=case.address.order)
+    return Keep("R072", sentence)
 
 
 def r090_unused(case: Case) -> Decision | None:
@@ -234,15 +241,6 @@ def r090_unused(case: Case) -> Decision | None:
 
 def r999_keep(case: Case) -> Decision:
     """No other rule applies: the address stays where it is."""
-    challenged = case.opened_at_ms is not None or bool(case.claimants)
-    if case.address.refusal and not challenged:
-        return Note(
-            "R999",
-            f"the challenge of {_holder(case)} is over; {_holder(case)} keeps {_it(case)}",
-            case.rested_on,
-            refusal=None,
-            order=case.address.order,
-        )
     if case.claimant is None:
         why = "no other node claims it"
         if case.claimants:
@@ -264,6 +262,7 @@ AUTOMATIC: tuple[Rule, ...] = (
     r061_gave_up,
     r070_silent,
     r071_quorate_side,
+    r073_group,
     r080_drift,
     r072_split_brain,
     r090_unused,

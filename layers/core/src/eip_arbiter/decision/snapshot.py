@@ -11,6 +11,7 @@ from enum import Enum
 from hashlib import sha256
 from itertools import takewhile
 
+from eip_contract.answer import Answer
 from eip_contract.report import NodeReport, OrderProgress, ResourceState
 
 ELASTIC_IP = "elastic-ip"
@@ -198,14 +199,6 @@ def _digest(text: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
-    """A challenge that was refused since the holder answered; open until the challenge ends."""
-
-    claimant: str
-    at_ms: int
-
-
-@dataclass(frozen=True, slots=True)
 class Address:
     """One floating address and the grant in force.
 
@@ -218,6 +211,7 @@ class Address:
     in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
     before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `turn_ms`: its move
     is not tried again before, since EC2 limits calls. `goes_first`: where many wait for that.
+    `answers`: by instance id, what those are told who ask for it.
     """
 
     resource: str
@@ -234,7 +228,7 @@ class Address:
     rule: str = ""
     order: Order | None = None
     ended_orders: tuple[str, ...] = ()
-    refusal: Refusal | None = None
+    answers: Mapping[str, Answer] = field(default_factory=dict)
     recent_moves_ms: tuple[int, ...] = ()
     denials: int = 0
     wrong_tags: str = ""
@@ -243,6 +237,12 @@ class Address:
     turn_ms: int = 0
     goes_first: bool = False
     kind: str = ELASTIC_IP
+
+    @property
+    def rival(self) -> str | None:
+        """In a split-brain, the instance that first claimed it though the holder answers."""
+        rivals = [(a.at_ms, instance) for instance, a in self.answers.items() if a.is_split_brain]
+        return min(rivals)[1] if rivals else None
 
 
 @dataclass(frozen=True, slots=True)

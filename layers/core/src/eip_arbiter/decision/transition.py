@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from eip_contract.answer import DENIED, PLACE
+
 from eip_arbiter.decision.outcome import Change, Grant, Note, Release, Resume
 from eip_arbiter.decision.policy import DRIFT_RULE, Policy
 from eip_arbiter.decision.snapshot import Address, Order, Phase
@@ -39,7 +41,7 @@ def apply(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
 
 def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
     if isinstance(change, Note):
-        return replace(ordered(address, change.order), refusal=change.refusal)
+        return replace(ordered(address, change.order), answers=change.answers)
     if isinstance(change, Grant) and change.ends_order:
         address = ordered(address, None)
     deadline_ms = now_ms + policy.move_ms
@@ -51,7 +53,8 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         deadline_ms=deadline_ms,
         changed_at_ms=now_ms,
         rule=change.rule,
-        refusal=None,
+        # What EC2 thinks of a node is as true under the next grant.
+        answers={i: a for i, a in address.answers.items() if a.reason in (DENIED, PLACE)},
     )
     if isinstance(change, Release):
         return replace(moving, holder=None, turn_ms=0)

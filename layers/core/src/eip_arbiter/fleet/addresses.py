@@ -96,9 +96,9 @@ def _condition(case: Case) -> Condition:
     if len(running) > 1:
         says = f"{listed(running)} run {address.resource} at once"
         return Condition("critical", says, apart_since_ms(case, running))
-    if address.refusal:
+    if address.rival:
         what = "split-brain: another node's claim is refused"
-        return Condition("critical", what, address.refusal.at_ms)
+        return Condition("critical", what, address.answers[address.rival].at_ms)
     if address.phase is Phase.MOVING:
         stuck = readiness.move_is_stuck(case)
         says = ("its move is stuck" if stuck else "is being moved") + readiness.its_turn(case)

@@ -149,11 +149,11 @@ def apart_since_ms(case: Case, running: list[str]) -> int:
 def of_split_brain(case: Case) -> Check:
     """Whether another node's claim is refused."""
     address = case.address
-    if address.refusal is None:
+    if address.rival is None:
         return Check("split-brain", ok=True, sentence=f"nobody else claims {named(address)}")
     it = named(address)
     sentence = f"split-brain: another node claims {it} and is refused"
-    sentence += _for(case, address.refusal.at_ms)
+    sentence += _for(case, address.answers[address.rival].at_ms)
     return Check("split-brain", ok=False, sentence=sentence)
 
 

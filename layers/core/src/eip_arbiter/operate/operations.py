@@ -221,7 +221,7 @@ def _address_status(
             "most": arbiter.policy.brake_moves,
             "minutes": arbiter.policy.brake_window_ms // 60_000,
         },
-        "split_brain": address.refusal is not None,
+        "split_brain": address.rival is not None,
         "failover": told(case, word).readiness.failover,
         "now": {"rule": decision.rule, "sentence": decision.sentence},
     }

@@ -1,0 +1,185 @@
+"""What a node is told that asks for an address which the rules leave where it is.
+
+A node asks while its start waits. A `no` fails that start, and Pacemaker bans the node, which then
+cannot claim. So it goes on asking, and each of its reports is judged as if it claimed: a refusal
+lasts as long as its reason. Once the answer is `FREE`, its agent has Pacemaker lift the ban.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from eip_contract import answer as reasons
+from eip_contract.answer import Answer
+from eip_contract.report import ResourceState
+
+from eip_arbiter.decision import claims
+from eip_arbiter.decision.case import REAL_QUORUM, Case
+from eip_arbiter.decision.outcome import Keep, Note
+from eip_arbiter.decision.policy import PROMISE_SLACK_MS
+from eip_arbiter.decision.snapshot import LastReport, Node, Phase
+
+RESTART_MS, SILENT_MS = 4_000, 10_000
+"""A refusal outlasts a holder's release, and its silence, by so long: a restart is shorter."""
+QUORUM_MS = 1_500
+"""So much later than the quorate side, a holder may learn that it has lost its quorum."""
+SLOW_MOVE_MS = 4_000
+"""EC2 moves an address within a second or so. Whoever waits longer waits for an outage to end."""
+LOOKUP_MS = 12_000
+"""A private address may float in right before the claim. By then EC2 was asked about it twice."""
+TRY_AGAIN_MS, TRY_AGAIN_SERVED_MS = 20_000, 300_000
+"""Only another start shows whether EC2 still refuses a node. While another node serves there is no
+hurry, and a Pacemaker that prefers the refused node would stop the service for each try."""
+
+
+def answered(case: Case, keep: Keep) -> Keep | Note:
+    """The same decision, or a note of it where an answer changes."""
+    address, answers = case.address, {}
+    for instance, node in case.snapshot.nodes.items():
+        report, before = node.report, address.answers.get(instance, Answer(""))
+        state = report.resources.get(address.resource) if report else None
+        if report is None or state is None or not case.is_fresh(node):
+            continue
+        asker = _Asker(case, node, report, state, before)
+        if reason := asker.reason(is_split_brain=keep.rule == "R072"):
+            answers[instance] = asker.told(reason)
+    if answers == address.answers:
+        return keep
+    sentence, rival = keep.sentence, replace(address, answers=answers).rival
+    ends = address.rival and not rival and keep.rule == "R999"
+    if ends:
+        holder, it = case.name(address.holder), f"{address.public_ip} ({address.resource})"
+        sentence = f"the challenge of {holder} is over; {holder} keeps {it}"
+    is_news = ends or (rival and not address.rival)
+    return Note(keep.rule, sentence, case.rested_on, answers, address.order, quiet=not is_news)
+
+
+@dataclass(frozen=True)
+class _Asker:
+    """One node that reports, what it says of the resource, and what it was told before."""
+
+    case: Case
+    node: Node
+    report: LastReport
+    state: ResourceState
+    before: Answer
+
+    def told(self, reason: str) -> Answer:
+        """The answer for a reason; the same as before unless the reason or the claim is new."""
+        if reason == self.before.reason and self._is_same_claim:
+            return self.before
+        return Answer(reason, self.report.incarnation, self.report.seq, self.case.now_ms)
+
+    @property
+    def _is_same_claim(self) -> bool:
+        return self.before.is_for((self.report.incarnation, self.state.claim or 0))
+
+    @property
+    def _is_banned(self) -> bool:
+        return self.state.claim is not None and self.state.state not in claims.CLAIMING
+
+    def reason(self, *, is_split_brain: bool) -> str | None:
+        """The reason of its answer; None where the grant says it all, or it does not ask."""
+        if self.node is self.case.holder:
+            found = self._as_holder()
+        else:
+            found = self._barred() or self._against_holder(is_split_brain)
+        return found or (reasons.FREE if self._is_banned else None)
+
+    def _as_holder(self) -> str | None:
+        """EC2 has not moved the address yet: another node is tried, or the service runs without."""
+        case, address = self.case, self.case.address
+        if address.phase is Phase.SETTLED:
+            return None
+        is_denied = _is_denied(case) and address.interface_id != self.node.interface_id
+        wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING
+        if is_denied and wants_it and _another_could_serve(case):
+            return reasons.DENIED
+        is_slow = address.turn_ms or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
+        waits = self.state.claim is not None and not self._is_banned
+        return reasons.EARLY if waits and is_slow and address.serve_without else None
+
+    def _barred(self) -> str | None:
+        """What keeps the address from this node, whatever the holder does."""
+        case, order = self.case, self.case.address.order
+        if self.state.claim is None or (order and order.target == self.node.instance_id):
+            return None
+        if self.node.nofailover:
+            return reasons.TAG
+        if case.now_ms < case.snapshot.paused_until_ms and not case.leads_group(self.node):
+            return reasons.PAUSED
+        lacks = self.node.lacks(case.address.private_ip_index)
+        if not self._is_banned:
+            return reasons.PLACE if lacks and self.state.for_ms >= LOOKUP_MS else None
+        was = self.before.reason
+        stands = was == reasons.DENIED or (was == reasons.PLACE and lacks)
+        return was if stands and not self._may_try_again() else None
+
+    def _may_try_again(self) -> bool:
+        case = self.case
+        waited_ms = case.now_ms - self.before.at_ms
+        if not self._holder_serves() or not (case.holder and case.claims(case.holder)):
+            return waited_ms >= TRY_AGAIN_MS
+        # Where EC2 refuses every node, the service would go round for ever.
+        return waited_ms >= TRY_AGAIN_SERVED_MS and not _is_denied(case)
+
+    def _against_holder(self, is_split_brain: bool) -> str | None:
+        """What the holder's own claim means for this node."""
+        case, before, holder = self.case, self.before, self.case.holder
+        if holder is None or holder.report is None:
+            return None
+        if self.node in case.claimants:
+            # A holder that answered the challenge may have died before this start began.
+            is_quorate = self.report.quorum_mode in REAL_QUORUM and self.report.quorate
+            due_ms = self.report.received_at_ms - self.state.for_ms + QUORUM_MS * is_quorate
+            has_answered = self.state.claim is None or holder.report.received_at_ms > due_ms
+            was_refused = before.reason == reasons.SPLIT and self._is_same_claim
+            if was_refused or (is_split_brain and has_answered):
+                return reasons.SPLIT
+            return reasons.ASKED if is_split_brain or before.is_split_brain else None
+        is_apart = holder.name in self.report.suspects or holder.name not in self.report.members
+        would_win = case.alone_quorate(self.node) or case.leads_group(self.node)
+        if not is_apart or would_win or not self._holder_serves():
+            return None
+        if before.is_split_brain and (self._is_banned or case.opened_at_ms):
+            return reasons.SPLIT
+        return reasons.APART if self._is_banned else None
+
+    def _holder_serves(self) -> bool:
+        """Whether the holder claims the address, or did until a moment ago."""
+        case, holder, resource = self.case, self.case.holder, self.case.address.resource
+        report = holder.report if holder else None
+        if holder is None or report is None or case.instance_goes(holder):
+            return False
+        if report.pacemaker_state == "offline":
+            return False
+        state = report.resources.get(resource)
+        if state and case.holder_gave_up:
+            since_ms, allowed_ms = report.received_at_ms - state.for_ms, RESTART_MS
+        else:
+            since_ms = claims.spoke_at_ms(holder, resource)
+            allowed_ms = max(SILENT_MS, report.next_report_within_ms + PROMISE_SLACK_MS)
+        return self.report.said_at_ms - max(since_ms, case.address.changed_at_ms) < allowed_ms
+
+
+def _is_denied(case: Case) -> bool:
+    """Whether EC2 said no to the move under way."""
+    return case.address.phase is Phase.MOVING and case.address.denied_term == case.address.term
+
+
+def _another_could_serve(case: Case) -> bool:
+    """Whether Pacemaker could start it on a node that would get it, and that EC2 has not refused."""
+    address = case.address
+
+    def could(node: Node) -> bool:
+        state = node.report.resources.get(address.resource) if node.report else None
+        before = address.answers.get(node.instance_id)
+        if state is None or case.unable(node) or node.lacks(address.private_ip_index):
+            return False
+        # A ban for a refused start is ours, and ends with the holder's claim.
+        may_run = state.could_run is not False or state.claim is not None
+        return may_run and not (before and before.reason == reasons.DENIED)
+
+    is_paused = case.now_ms < case.snapshot.paused_until_ms
+    others = (node for node in case.snapshot.nodes.values() if node is not case.holder)
+    return not is_paused and any(map(could, others))

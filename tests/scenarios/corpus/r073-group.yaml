@@ -1,0 +1,48 @@
+- name: half-of-the-group-has-moved
+  says: >-
+    n1 was silent for long enough to lose the first address of the group, and answers again. Neither
+    node could serve with half of the group.
+  address: vip
+  nodes:
+    n1: {resources: {eip: started for 60 s in web, vip: started for 60 s in web}}
+    n2:
+      resources: {eip: started for 1 s in web, vip: starting for 500 ms in web}
+      awaiting: [vip]
+      lost: {n1: 5 s}
+      in_alarm_for: 5 s
+  addresses: {eip: {holder: n2, granted: 1 s ago}, vip: {holder: n1, granted: 90 s ago}}
+  expect:
+    rule: R073
+    kind: grant
+    to: n2
+    sentence: "n2 gets 203.0.113.11 (vip) under term 8: the rest of its group has left n1"
+
+- name: independent-services
+  says: The two resources are not in one group.
+  like: half-of-the-group-has-moved
+  but: {nodes.n2.resources.eip: started for 1 s}
+  narrowly_not: R073
+  expect:
+    rule: R072
+    kind: note
+    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: the-group-moves-the-other-way
+  says: The last grant in the group went to n1.
+  like: half-of-the-group-has-moved
+  but: {addresses.eip.granted: 91 s ago}
+  narrowly_not: R073
+  expect:
+    rule: R072
+    kind: note
+    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: the-other-half-is-not-in-use
+  says: n2 has the other address, but does not run its resource.
+  like: half-of-the-group-has-moved
+  but: {nodes.n2.resources.eip: stopped for 1 s in web}
+  narrowly_not: R073
+  expect:
+    rule: R072
+    kind: note
+    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

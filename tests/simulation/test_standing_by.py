@@ -1,0 +1,151 @@
+"""Faults that last: a healthy standby does not wait while the service is down."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from simulation import shims, truth
+from simulation.acts import cut_pairs
+from simulation.node import Node
+from simulation.overlay import Overlay
+from simulation.setup import lasting_setup
+from simulation.standing_by import serves
+from simulation.world import World
+
+
+class Stage:
+    """A cluster that has been calm for a minute. Nothing happens but what a test does."""
+
+    def __init__(self, seed: int, nodes: int = 2, *, group: bool = False, **more: Any) -> None:
+        calm = replace(lasting_setup(seed), faults=(), calm_from=1e9, stops_without_quorum=False)
+        self.world = World(replace(calm, sizes=(nodes,), addresses=1 + group, group=group, **more))
+        self.world.begin()
+        self.cluster, self.ec2 = self.world.clusters[0], self.world.region.ec2
+        self.unserved(60)
+        self.active, *self.others = sorted(self.cluster.nodes, key=lambda n: not self.serves(n))
+
+    def serves(self, node: Node) -> bool:
+        return serves(self.world.watch, node)
+
+    def unserved(self, seconds: float) -> float:
+        """Lets time pass; returns for how many seconds of it nobody served."""
+        down = 0.0
+        for _ in range(int(2 * seconds)):
+            self.world.loop.run_until(self.world.loop.now + 0.5)
+            down += 0.5 * (not any(map(self.serves, self.cluster.nodes)))
+        assert not self.world.watch.violations
+        return down
+
+    def cut(self) -> None:
+        cut_pairs(self.cluster, [(self.active.name, other.name) for other in self.others])
+
+    def standby(self, change: int = 1) -> None:
+        self.cluster.pacemaker.configuration.standby[self.active.name] += change
+        self.cluster.pacemaker.configured()
+
+    @property
+    def term(self) -> int:
+        return truth.address_of(self.world.watch, self.cluster.cluster_id, "eip").term
+
+
+@pytest.fixture(params=[1, 2])
+def seed(request: pytest.FixtureRequest) -> Iterator[int]:
+    with shims.installed():
+        yield request.param
+
+
+GIVES_UP: dict[str, tuple[Callable[[Stage], None], float]] = {
+    "standby": (Stage.standby, 10),
+    "cluster stop": (lambda it: it.cluster.pacemaker.stop(it.active.peer), 10),
+    "Corosync dies": (lambda it: it.cluster.pacemaker.lose(it.active.peer, "dead"), 15),
+    "power loss": (lambda it: it.active.cut_power(), 15),
+}
+
+
+@pytest.mark.parametrize("how", GIVES_UP)
+def test_the_refused_node_takes_over_when_the_holder_gives_up(seed: int, how: str) -> None:
+    stage, (give_up, most) = Stage(seed), GIVES_UP[how]
+    stage.cut()
+    assert stage.unserved(30) == 0
+    give_up(stage)
+    assert 0 < stage.unserved(30) <= most
+
+
+def test_a_service_that_is_restarted_in_a_split_brain_keeps_its_address(seed: int) -> None:
+    stage = Stage(seed)
+    stage.cut()
+    stage.unserved(30)
+    term = stage.term
+    stage.standby()
+    assert stage.unserved(3) > 0
+    stage.standby(-1)
+    assert stage.unserved(20) < 2
+    assert stage.term == term
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_a_group_follows_an_order_for_one_of_its_addresses(seed: int, paused: bool) -> None:
+    stage = Stage(seed, group=True)
+    if paused:
+        stage.world.operator_pause(stage.cluster)
+    stage.cut()
+    stage.unserved(30)
+    stage.world.operator_failover(stage.cluster, stage.others[0], force=True)
+    assert stage.unserved(60) <= 15
+    assert stage.serves(stage.others[0])
+
+
+@pytest.mark.parametrize("mute_seconds", [3.5, 4.0, 5.0])
+def test_a_group_does_not_part_when_its_holder_is_heard_again(
+    seed: int, mute_seconds: float
+) -> None:
+    stage = Stage(seed, group=True)
+    stage.cut()
+    stage.active.cuts_from_aws += 1
+    stage.world.watch.disturb(stage.active)
+    stage.unserved(mute_seconds)
+    stage.active.cuts_from_aws -= 1
+    assert stage.unserved(40) <= 10
+
+
+def test_the_third_node_serves_when_ec2_refuses_the_second(seed: int) -> None:
+    stage = Stage(seed, 3)
+    stage.ec2.refused[stage.others[0].interface_id] += 1
+    term = stage.term
+    stage.active.cut_power()
+    assert stage.unserved(40) <= 10
+    assert stage.term == term + 2
+
+
+def test_a_copy_without_its_address_makes_way_for_a_node_that_comes_back(seed: int) -> None:
+    stage = Stage(seed)
+    stage.ec2.refused[stage.others[0].interface_id] += 1
+    stage.standby()
+    stage.unserved(20)
+    assert truth.runs(stage.others[0], "eip")
+    stage.standby(-1)
+    assert stage.unserved(40) <= 15
+
+
+def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:
+    stage = Stage(seed, 3)
+    stage.ec2.refused.update(node.interface_id for node in stage.cluster.nodes)
+    stage.active.cut_power()
+    stage.unserved(20)
+    (runs,), term = [node for node in stage.others if truth.runs(node, "eip")], stage.term
+    stage.unserved(330)
+    assert (truth.runs(runs, "eip"), stage.term) == (True, term)
+
+
+def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> None:
+    stage = Stage(seed, 3, overlay=Overlay((0,), 4, True, False))
+    routes, term = stage.world.region.routes, stage.term
+    routes.forbid(stage.world.loop.now, routes.of(stage.cluster.cluster_id)[2][0])
+    stage.active.cut_power()
+    stage.unserved(40)
+    assert any(truth.runs(node, "eip") for node in stage.others)
+    assert stage.term == term + 1
