@@ -12,6 +12,8 @@ from eip_agent.conclude import presence, starts, verdicts, view
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.orders import Orders
 from eip_agent.observe import probes
+from eip_arbiter.decision import answers
+from eip_arbiter.decision.case import Case
 
 from simulation.mutant import Patch, mutant
 
@@ -111,3 +113,21 @@ def old_failure_outlives_a_start() -> list[Patch]:
 def unprobed_counts_as_stopped() -> list[Patch]:
     """After a crash of Pacemaker alone, what it has yet to look at is taken for stopped."""
     return [(probes, "_is_doubted", lambda before, name, role: False)]
+
+
+@mutant
+def refusal_outlasts_the_holders_claim() -> list[Patch]:
+    """A refused node stays banned though the holder has stopped the service."""
+    return [(answers, "RESTART_MS", 3_600_000)]
+
+
+@mutant
+def ec2s_no_is_not_told() -> list[Patch]:
+    """A node that EC2 refuses keeps the service from one that it would not."""
+    return [(answers, "_another_could_serve", lambda _case: False)]
+
+
+@mutant
+def a_group_parts() -> list[Patch]:
+    """Each address of a group is decided by itself."""
+    return [(Case, "leads_group", lambda _case, _node: False)]
