@@ -24,9 +24,7 @@ def granted(node: FakeNode, seconds_ago: float) -> Path:
     """The mark of a resource that was granted its address here so long ago."""
     mark = node.folder / "rsctmp/eip-arbiter-eip.state"
     mark.parent.mkdir(exist_ok=True)
-    mark.write_text(PUBLIC_IP + "\n")
-    at = time.time() - seconds_ago
-    os.utime(mark, (at, at))
+    mark.write_text(f"{PUBLIC_IP} {time.time() - seconds_ago:.3f} 45.0 2\n")
     return mark
 
 

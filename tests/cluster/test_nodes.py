@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.cluster.real import RealCluster
-from lab.real_site import install, real_cluster
+from lab.real_site import MARK, install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(120)]
 
@@ -136,5 +136,30 @@ def test_a_node_whose_agent_was_away_at_a_start_may_take_over_once_it_is_back(
     begin_agent(cluster, other)
     cluster.wait_started("eip", other)
     cluster.pcs(active, "node", "unstandby", active)
+    for node in cluster.nodes:
+        wait_well(cluster, node)
+
+
+def test_a_node_without_room_for_the_mark_takes_over_and_keeps_the_service(
+    cluster: RealCluster,
+) -> None:
+    (active,) = cluster.started_on("eip")
+    (other,) = set(cluster.nodes) - {active}
+    folder = MARK.rpartition("/")[0]
+    cluster.run(other, ["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", folder])
+    cluster.run(other, ["dd", "if=/dev/zero", f"of={folder}/fill", "bs=4k", "count=1"])
+    cluster.pcs(active, "node", "standby", active)
+    cluster.wait_started("eip", other)
+    cluster.pcs(active, "node", "unstandby", active)
+    # The mark goes, and the agent's memory too: only Pacemaker knows that the resource runs.
+    stop_agent(cluster, other)
+    cluster.run(other, ["umount", "--lazy", folder])
+    cluster.run(other, ["rm", "/run/eip-agent/words.json"])
+    begin_agent(cluster, other)
+    cluster.wait_until(
+        lambda: cluster.run(other, ["test", "-s", MARK], check=False).returncode == 0,
+        "a monitor writes the mark again",
+    )
+    assert (cluster.started_on("eip"), start_failed(cluster, other)) == ((other,), False)
     for node in cluster.nodes:
         wait_well(cluster, node)

@@ -44,10 +44,6 @@ class _Mark(io.StringIO):
         super().__init__(files[path][0] if mode == "r" else "")
         self.files, self.path, self.writes = files, path, mode == "w"
 
-    def fileno(self) -> Any:
-        """Itself: the model's `fstat` asks it for its time."""
-        return self
-
     def close(self) -> None:
         """Keeps what was written."""
         if not self.closed and self.writes:
@@ -82,10 +78,9 @@ class ResourceAgent:
         os = types.SimpleNamespace(
             environ={},
             getppid=lambda: getcurrent().begun_by - self._parent(),  # type: ignore[attr-defined]
-            path=types.SimpleNamespace(exists=lambda path: path in files, dirname=lambda _: "/run"),
+            path=types.SimpleNamespace(isfile=lambda path: path in files, dirname=lambda _: "/run"),
             makedirs=lambda *_, **__: None,
             unlink=unlink,
-            fstat=lambda mark: types.SimpleNamespace(st_mtime=files[mark.path][1]),
             stat=lambda path: types.SimpleNamespace(st_mtime=files[path][1]),
             utime=lambda path, times: files.__setitem__(path, (files[path][0], times[1])),
         )
@@ -106,6 +101,7 @@ class ResourceAgent:
             MARK=f"/run/mark-{resource}",
             PARENT=0,
             is_absent=lambda ip: ip not in self._metadata_ips(),
+            note_of=lambda kind: f"{kind}.{resource}",
             leave_note=lambda kind: files.__setitem__(f"{kind}.{resource}", ("", 0.0)),
             sys=types.SimpleNamespace(stderr=io.StringIO()),
         )

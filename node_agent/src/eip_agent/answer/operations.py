@@ -61,7 +61,7 @@ class Operations:
             return {"outcome": "ok"}
         if operation in ("status", "moved"):
             return self._describe() if operation == "status" else self._moved()
-        if operation not in ("start", "stop", "monitor"):
+        if operation not in ("start", "stop", "monitor", "recall"):
             return {"outcome": "error", "reason": "no such operation"}
         if not isinstance(resource, str) or resource not in self._settings.resources:
             known = ", ".join(self._settings.resources)
@@ -69,7 +69,13 @@ class Operations:
             return {"outcome": "error", "reason": text}
         if operation == "start":
             return self._start(resource, _seconds(request.get("timeout_ms")), alive)
-        return self._stop(resource) if operation == "stop" else self._monitor(resource)
+        # `recall` is the monitor of a resource agent that has no mark.
+        marked, expected = operation == "monitor", request.get("expected") is True
+        return (
+            self._stop(resource)
+            if operation == "stop"
+            else self._monitor(resource, marked=marked, expected=expected)
+        )
 
     def _start(self, resource: str, seconds: float, alive: Alive) -> Mapping[str, Any]:
         with self._board.changed:
@@ -160,10 +166,21 @@ class Operations:
         self._reporter.flush(_RELEASE_SECONDS)
         return {"outcome": "released"}
 
-    def _monitor(self, resource: str) -> Mapping[str, Any]:
+    def _monitor(self, resource: str, *, marked: bool, expected: bool) -> Mapping[str, Any]:
+        """The last word says whether it runs; without one, the mark or what Pacemaker expects."""
         with self._board.changed:
+            if self._board.words.drop_note("released", resource):
+                self._say("The resource was stopped while the agent was away", resource=resource)
+                self._board.set_word(resource, Word("stopped", time.monotonic()))
             s = self._board.sight()
             word = s.words.get(resource)
+            if word is None:
+                runs = marked or expected
+            else:
+                # A mark after a loss: the resource agent has not acted on it, and is told again.
+                runs = word.state == "started" or (marked and bool(word.lost))
+            if not runs:
+                return {"outcome": "stopped"}
             lost = "" if word is None or _is_back(s, resource, word) else word.lost
             if not lost and (word is None or word.state == "stopped"):
                 self._say("The resource agent says that it runs here", resource=resource)

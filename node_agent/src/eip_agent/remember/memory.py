@@ -119,7 +119,7 @@ class Words:
         }
 
     def save(self, words: dict[str, Word]) -> None:
-        """Remembers the words."""
+        """Remembers the words, or else none: after a restart, older ones would be believed."""
         plain = {
             name: {
                 "state": word.state,
@@ -131,7 +131,12 @@ class Words:
             }
             for name, word in words.items()
         }
-        replace_file(self._path, json.dumps(plain))
+        try:
+            replace_file(self._path, json.dumps(plain))
+        except OSError:
+            with contextlib.suppress(OSError):
+                os.unlink(self._path)
+            raise
 
     def take_notes(self, kind: str, resources: tuple[str, ...]) -> list[str]:
         """Resources of which this was noted while the agent was away; each note is read once.
