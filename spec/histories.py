@@ -27,7 +27,6 @@ _SAYS = {
         r"(?:order (?P<order>\S+) ends: .*; )?(?P<who>\S+) gets \S+ \(.*?\) "
         r"under term (?P<term>\d+): (?P<why>.*)"
     ),
-    "release": re.compile(r"\S+ \(.*?\) is taken off (?P<who>[^\s,]+)"),
     "R072": re.compile(r"(?P<who>\S+) keeps .*?, so (?P<whom>\S+)'s claim"),
     "R999": re.compile(r"the challenge of (?P<who>\S+) is over"),
     "R020": re.compile(r"order (?P<order>\S+) ends: (?:(?P<whom>\S+) claims )?"),

@@ -121,7 +121,7 @@ inline any_step() {
     mine = term + (is_grant -> 1 : 0)
 }
 inline its_line() {
-    of_whom = (rule == R031 || rule == R072 || rule == R090 || rule == R999 || rule == taken_out
+    of_whom = (rule == R031 || rule == R072 || rule == R999 || rule == taken_out
                -> holder : who);
     from_whom = (rule == R072 -> who : holder);
     its_order = (is_verb && rule != cancel -> column(ORDER) : (ends || rule == cancel || rule == R020 -> number : 0))
@@ -131,7 +131,7 @@ inline its_line() {
 
 /* A settlement leaves no line, so it may have come at once; and of words nothing is kept. */
 inline settles() {
-    moving = false; overdue = false; recorded = 0; recorded_on = holder; placed = true;
+    moving = false; overdue = false; recorded_on = holder; placed = true;
     only = 0; EACH(nothing_of)
     rule = 0; who = 0; mine = 0; ends = false; of_whom = 0; from_whom = 0; its_order = 0
 }

@@ -35,13 +35,13 @@
    `misses`: a claim that adds "but the address is not here". `release`: stopped, failed, unhealthy.
    `unknown`: no reading, so neither. `silence` is the clock's word: no claim in the time allowed. */
 mtype = { claim, misses, release, unknown, silence };
-mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R080, R090, R999 };    /* the rules */
+mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R080, R999 };    /* the rules */
 mtype = { failover, switchover, cancel, pause, resume };                 /* an operator's verbs */
 
 /* ---- The state item: each write is conditional, each read is of all of it ---- */
 byte  holder = 1;  short term = 1;              /* the grant in force */
 bool  moving, overdue;                   /* its move is under way; its deadline has passed */
-byte  recorded_on = 1;  short recorded = 1;     /* EC2's association as last settled */
+byte  recorded_on = 1;                   /* where EC2 had it at the last settlement */
 mtype order;  byte target; short number; /* an operator's order that stands (0: none), its number */
 bool  vain;                              /* it expired, or Pacemaker does not follow */
 bool  paused;
@@ -60,8 +60,8 @@ byte  from;  mtype says;                 /* a report that is late: of whom, whic
 bool  newer, later;                      /* newer, by (incarnation, seq), than what is known of its
                                             node; said after the grant in force */
 byte  only;                              /* the node whose side alone is quorate, if there is one */
-byte  ec2 = 1;  short ec2_by = 1;        /* where EC2 has the address, by which term's call */
-byte  late_to;  short late_by;           /* a call that lands after its client gave up */
+byte  ec2 = 1;                           /* where EC2 has the address */
+byte  late_to;                           /* a call that lands after its client gave up */
 short orders, pauses;
 bool  calm;  byte home;                  /* faults have stopped; Pacemaker runs it there */
 mtype truth[NODES + 1];                  /* what each node says then; `silence`: it is dead */
@@ -88,8 +88,7 @@ bool  placed = true;                     /* EC2 had the address at the holder in
 #define goes_away  (false EACH(or_moves))
 
 #define in_time    (moving && !overdue)           /* its call may be under way */
-/* A release under way hurts nobody but the node whose association it removes. */
-#define room(n)    (!moving || (holder -> overdue : n != recorded_on))
+#define room(n)    (!moving || overdue)
 #define carried_out (target == holder && !moving && claims(holder))
 #define over       (order && (vain || carried_out))
 #ifdef BUG_PIN                           /* an order does not pin the address */
@@ -120,12 +119,10 @@ inline decide() {
     if
     EACH(rules_for)
     :: may_grant(holder) && !moving && word[holder] == misses && after[holder] -> step(R080, holder)
-    :: !paused && !pinned && !moving && holder && word[holder] == release && !waiting      -> step(R090, NOBODY)
     :: !paused && !moving && refused && !waiting                             -> step(R999, holder)
     :: moving && overdue                                                     -> step(R031, holder)
     /* An order: grant it, but never over a call that may be under way ... */
-    :: order == failover && !vain && target != holder && term < limit && !in_time &&
-       !(moving && !holder && target == recorded_on)                         -> step(R020, target)
+    :: order == failover && !vain && target != holder && term < limit && !in_time -> step(R020, target)
     /* ... and end it, but not while that leaves the address with a node that runs nothing. */
 #ifdef BUG_END                           /* an order's end and the next grant are two steps */
     :: over                                                                  -> step(R020, NOBODY)
@@ -151,25 +148,24 @@ inline check() {
         must(rule == R020 || !holder || holder == who || going[holder] || only == who
              || word[holder] == release || word[holder] == silence);
         must(rule == R020 || !paused || (order && target == who));
-        must(!in_time || (!holder && who != recorded_on));    /* two calls at once */
+        must(!in_time);                                       /* two calls at once */
         must(rule == R020 || ends || order != failover || target != holder || who == holder)
-    :: rule == R090 -> must(!paused && word[holder] == release && !moving)
     :: else
     fi
 }
 
-inline lands(n, t) {
-    ec2 = n; ec2_by = t;
+inline lands(n) {
+    ec2 = n;
     if :: n == holder -> placed = true :: else fi
 }
 
 /* What a committed step makes of the item. `mine` is the term as read, + 1 for a grant. */
 inline apply() {
     if
-    :: is_grant || rule == R090 ->
+    :: is_grant ->
         holder = who; term = mine; moving = true; overdue = false; refused = NOBODY;
         forget_claims();
-        placed = (rule == R090 -> ec2_by != recorded : ec2 == who);
+        placed = (ec2 == who);
         if :: ends -> order_ends() :: else fi
     :: rule == R031 -> overdue = false
     :: rule == R072 -> refused = who
@@ -178,7 +174,7 @@ inline apply() {
     fi
 }
 #define not_after(n) after[n] = false;
-inline forget_claims() { if :: rule != R090 -> EACH(not_after) later = false :: else fi }
+inline forget_claims() { EACH(not_after) later = false }
 inline order_ends() { order = 0; target = NOBODY; number = 0; vain = false }
 
 inline put_back() { moving = true; overdue = false; rule = R031 }
@@ -229,7 +225,7 @@ inline landed(i) {
 
 /* ---- One invocation after the other; two at once ---- */
 proctype arbiter(byte me) {
-    mtype rule; byte who; short mine, by; bool ends;
+    mtype rule; byte who; short mine; bool ends;
 idle:
     atomic {                             /* read and decide */
         (me == 0 || runs);               /* whoever is alone is number 0 */
@@ -243,8 +239,8 @@ idle:
     if                                   /* commit */
     :: atomic { !calm -> goto out }      /* it dies */
     :: atomic { !may_commit(me) -> refused_to(me) }
-    :: atomic { may_commit(me) -> by = recorded; check(); apply(); landed(me);
-        if :: is_grant || rule == R031 || rule == R090 :: else -> goto out fi;
+    :: atomic { may_commit(me) -> check(); apply(); landed(me);
+        if :: is_grant || rule == R031 :: else -> goto out fi;
         if :: rule != R031 -> rule = 0 :: else fi;
         ends = false; rests_on[me] = 0; overtaken[me] = false }
     fi;
@@ -252,17 +248,14 @@ move:
     if                                   /* have EC2 move it, where the deadline leaves the time */
     :: atomic { !calm -> goto out }      /* it dies, or EC2 fails */
     :: atomic { !mine_still || !in_time -> goto out }
-    :: atomic { who && ec2 == who && (rule == R031 || recorded_on == who) -> by = ec2_by; rule = 0 }
-    :: atomic { who && mine_still && in_time ->
-        by = mine; rule = 0;
+    :: atomic { ec2 == who && (rule == R031 || recorded_on == who) -> rule = 0 }
+    :: atomic { mine_still && in_time ->
+        rule = 0;
         if
-        :: lands(who, mine)
-        :: !calm -> lands(who, mine); goto out          /* done, but the answer is lost */
-        :: !calm && LATE && !late_to -> late_to = who; late_by = mine; goto out
+        :: lands(who)
+        :: !calm -> lands(who); goto out                /* done, but the answer is lost */
+        :: !calm && LATE && !late_to -> late_to = who; goto out
         fi }
-    :: atomic { !who && mine_still && in_time ->
-        if :: ec2_by == by -> ec2 = NOBODY; ec2_by = 0 :: else fi;
-        placed = true; by = 0; rule = 0 }
     fi;
     if                                   /* settle, on condition of the term and of whose it is */
     :: atomic { !calm -> goto out }
@@ -271,10 +264,10 @@ move:
     :: atomic { !may_settle && holder && ec2 != holder ->
         who = holder; mine = term; put_back(); wrote(me); goto move }
     :: atomic { may_settle -> assert(placed);
-        moving = false; overdue = false; recorded = by; recorded_on = who; wrote(me) }
+        moving = false; overdue = false; recorded_on = who; wrote(me) }
     fi;
 out:
-    atomic { rule = 0; who = 0; mine = 0; by = 0; ends = false; did[me] = false;
+    atomic { rule = 0; who = 0; mine = 0; ends = false; did[me] = false;
         runs = runs && me; current[me] = false; overtaken[me] = false; rests_on[me] = 0 }
     goto idle
 }
@@ -361,13 +354,14 @@ proctype world() {
         :: moving && !overdue && (!calm || (!did[0] && !did[1])) -> overdue = true
         :: order && !vain && (!calm || (!in_time && !carried_out)) -> vain = true
         EACH(calm_begins)
-        :: late_to -> lands(late_to, late_by); late_to = 0; late_by = 0
+        :: late_to -> lands(late_to); late_to = 0
         :: paused && calm -> paused = false; wrote(9)             /* it runs out, or is resumed */
         fi }
     od
 }
 
 init { atomic {
+    if :: true :: holder = NOBODY fi;    /* a new address, or one whose node was forgotten */
     run arbiter(0);
 #if INVOCATIONS > 1
     run arbiter(1);

@@ -15,7 +15,7 @@ CLOCKS_MS = 2_000
 """So far apart may the clocks of two Lambda environments be."""
 REQUEST_MS = 10_000
 """A pause has the time of its request; it is in the state up to so much later."""
-RULES = ("R020", "R031", "R050", "R060", "R061", "R070", "R071", "R072", "R080", "R090", "R999")
+RULES = ("R020", "R031", "R050", "R060", "R061", "R070", "R071", "R072", "R080", "R999")
 VERBS = ("failover", "switchover", "cancel", "pause", "resume")
 STEPS = (*RULES, *VERBS, TAKEN_OUT)
 

@@ -93,7 +93,7 @@ def _misformed(lines: Sequence[Line]) -> Iterable[tuple[Line, str]]:
         reason_of = line.says.get("reason_of", line.rule)
         if reason_of != line.rule:
             yield line, f"its sentence has the reason of {reason_of}"
-        expected = {"R090": "release", "R072": "note", "R999": "note", "R031": "note"}
+        expected = {"R072": "note", "R999": "note", "R031": "note"}
         kind = expected.get(line.rule, "grant")
         if re.fullmatch(r"R\d+", line.rule):
             if line.rule not in RULES:
@@ -101,7 +101,7 @@ def _misformed(lines: Sequence[Line]) -> Iterable[tuple[Line, str]]:
             elif line.kind != kind and (line.rule, line.kind) != ("R020", "note"):
                 yield line, f"{line.rule} leaves a {kind}, not a {line.kind}"
         elif line.kind != "note":
-            yield line, "a grant or a release has a rule"
+            yield line, "a grant has a rule"
 
 
 def _doubled(found: Sequence[Section]) -> Iterable[tuple[Line, str]]:
@@ -196,7 +196,7 @@ class _Refused:
             return f"{rule} of another"
         if rule == "R020" and not who:
             return "R020, the end of its order"
-        if rule in ("R031", "R072", "R090", "R999"):
+        if rule in ("R031", "R072", "R999"):
             return f"{rule} of {self._node(who)}"
         ends = " and the end of an order" if order and rule != "R020" else ""
         return f"{rule} to {self._node(who)} under term {term + self._row.base}{ends}"

@@ -43,7 +43,6 @@ def simulated(seed: int) -> list[Raw]:
 def line(second: float, term: int, rule: str, sentence: str, **more: Any) -> Raw:
     notes = ("R031", "R072", "R999", "failover", "cancel", "pause")
     kind = "note" if rule in notes else "grant"
-    kind = "release" if rule == "R090" else kind
     return {
         "at": f"2026-11-22T21:{int(second) // 60:02}:{second % 60:06.3f}Z",
         "resource": "eip",
@@ -72,8 +71,7 @@ HISTORY = (
     ),
     line(90.1, 3, "R020", gets("n3", 3, "an operator ordered it (order ops-1)")),
     line(95, 3, "R020", "order ops-1 ends: n3 claims 203.0.113.10 (eip)", kind="note"),
-    line(99, 3, "R090", "203.0.113.10 (eip) is taken off n3, which has not run it for 60 s"),
-    line(120, 4, "R050", gets("n1", 4, "nobody held it")),
+    line(120, 4, "R061", gets("n1", 4, "n3 does not run it")),
 )
 
 
@@ -162,7 +160,7 @@ def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:
 
 
 def test_a_history_may_be_the_newest_line_first_and_may_begin_anywhere() -> None:
-    assert judged(HISTORY).sentence == "9 lines: each is a step the specification allows"
+    assert judged(HISTORY).sentence == "8 lines: each is a step the specification allows"
     assert judged(HISTORY[::-1]).allowed
     assert judged(HISTORY[6:]).allowed
 
@@ -195,7 +193,10 @@ FORGED = {
     "nobody held it, but somebody did": changed(
         3, rule="R050", sentence=gets("n2", 2, "nobody held it")
     ),
-    "released from another node": changed(7, sentence="203.0.113.10 (eip) is taken off n2, which"),
+    "taken off for want of use, as an older version did": [
+        *HISTORY[:7],
+        line(99, 3, "R090", "203.0.113.10 (eip) is taken off n3", kind="release"),
+    ],
     "an order that nobody gave": [*HISTORY[:4], *HISTORY[5:]],
     "another order ends": changed(6, sentence="order ops-2 ends: n3 claims 203.0.113.10 (eip)"),
     "a standing order's target loses it": [
