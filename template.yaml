@@ -38,12 +38,6 @@ Parameters:
     MinValue: 20
     MaxValue: 600
     Description: Start timeout of the Pacemaker resources in seconds. If it differs between nodes, the lowest
-  ReleaseSeconds:
-    Type: Number
-    Default: 60
-    MinValue: 20
-    MaxValue: 86400
-    Description: Seconds until a released address that no node claims is disassociated
   DriftSeconds:
     Type: Number
     Default: 15
@@ -140,7 +134,6 @@ Globals:
         ANSWER_SECONDS: !Ref AnswerSeconds
         MOVE_SECONDS: !Ref MoveSeconds
         START_TIMEOUT_SECONDS: !Ref StartTimeoutSeconds
-        RELEASE_SECONDS: !Ref ReleaseSeconds
         DRIFT_SECONDS: !Ref DriftSeconds
         FLAP_MOVES: !Ref FlapMoves
         FLAP_WINDOW_SECONDS: !Ref FlapWindowSeconds
@@ -492,7 +485,7 @@ Resources:
               - &RouteStatement !If
                 - HasRoutes
                 - Effect: Allow
-                  Action: [ec2:ReplaceRoute, ec2:CreateRoute, ec2:DeleteRoute]
+                  Action: [ec2:ReplaceRoute, ec2:CreateRoute]
                   Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/*
                   # A policy cannot ask for a destination: the function changes declared ones only.
                   Condition: {"Null": {"aws:ResourceTag/eip-arbiter:routes": "false"}}

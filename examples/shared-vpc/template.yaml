@@ -42,7 +42,7 @@ Resources:
                 Action: [ec2:DescribeRouteTables, ec2:GetManagedPrefixListEntries]
                 Resource: "*"
               - Effect: Allow
-                Action: [ec2:ReplaceRoute, ec2:CreateRoute, ec2:DeleteRoute]
+                Action: [ec2:ReplaceRoute, ec2:CreateRoute]
                 Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/*
                 Condition: {"Null": {"aws:ResourceTag/eip-arbiter:routes": "false"}}
 

@@ -81,7 +81,7 @@ def only_the_arbiter_calls_ec2(story: Story) -> Iterator[str]:
 
 
 def never_with_nobody(story: Story) -> Iterator[str]:
-    """No address is taken off a node before another one has it: rounds are shorter than R090."""
+    """No address is taken off a node before another one has it."""
     for move in story.facts.moves:
         if not move.target:
             yield f"{_told(story, move)}: nobody had it"

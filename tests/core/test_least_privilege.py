@@ -109,13 +109,9 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
     ):
         assert cluster.operate(verb, **request)["outcome" if verb != "status" else "cluster"]
     cluster.say(cluster.runs("n2"))
-    # A planned stop there, and a start here; then a release that nobody claims.
+    # A planned stop there, and a start here.
     cluster.say(cluster.report("n2", cause="release"))
     cluster.say(cluster.claims("n1", lost=()))
-    # A release counts from the grant, which is dated back, since nobody waits a minute here.
-    cluster.age_grant(65_000)
-    cluster.say(cluster.report("n1", cause="release", for_ms=60_000))
-    assert cluster.world.holder() is None
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)
 
@@ -157,10 +153,11 @@ def test_every_call_that_was_made_is_allowed_by_the_role_that_made_it(
 
 
 RARE = {
-    ("Watch", "ec2:DisassociateAddress"): "R090, when no report comes",
-    ("Watch", "dynamodb:UpdateItem"): "R031 and R090 commit and settle",
+    ("Arbitrate", "ec2:DisassociateAddress"): "a move that EC2 has failed for a minute",
+    ("Watch", "ec2:DisassociateAddress"): "the same, when no report comes",
+    ("Operate", "ec2:DisassociateAddress"): "the same, after an operator's command",
+    ("Watch", "dynamodb:UpdateItem"): "R031 commits and settles",
     ("Watch", "events:PutEvents"): "tells of silence",
-    ("Operate", "ec2:DisassociateAddress"): "R090, decided at once by `resume`",
 }
 
 

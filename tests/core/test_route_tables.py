@@ -68,7 +68,6 @@ def test_a_route_that_takes_other_packets_as_well_is_never_moved(
     ("value", "why"),
     [
         ("{} resource=vip", "its route tables have different tags"),
-        ("{} release=never", "its release is 'never'"),
         ("{} prio=1", "nobody knows its prio"),
     ],
 )
@@ -94,7 +93,7 @@ def test_a_table_that_lost_its_tag_or_is_anothers_now_is_left_alone(
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
 
 
-def test_routes_stay_when_nobody_serves_unless_they_are_to_be_removed(
+def test_routes_are_never_removed_and_deleted_ones_are_made_again(
     ec2: Any, cluster: Cluster, routes: Ec2Routes
 ) -> None:
     address = taken(routes, cluster)[VIP]
@@ -102,10 +101,7 @@ def test_routes_stay_when_nobody_serves_unless_they_are_to_be_removed(
     routes.disassociate(association)
     assert set(cluster.world.leads_to("eip").values()) == {"n2"}
     for table in tables(cluster):
-        tag(ec2, table, DECLARED, f"{cluster.id} release=remove")
-    routes.disassociate(f"{address.allocation_id}@{interface(cluster, 'n1')}")
-    assert set(cluster.world.leads_to("eip").values()) == {"n2"}, "a newer grant's are left alone"
-    routes.disassociate(association)
+        ec2.delete_route(RouteTableId=table, DestinationCidrBlock=f"{VIP}/32")
     assert routes.locate(address.allocation_id) is None
     routes.associate(address.allocation_id, interface(cluster, "n1"), "")
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}, "a declared route is made again"

@@ -64,7 +64,7 @@ FIGURES = (
         (policy.FRESH_SLACK_MS / 1000, policy.LATE_MS / 1000),
     ),
     Figure(
-        "docs/design.md", "release, refusal and order, for # days", (dynamodb_store.HISTORY_DAYS,)
+        "docs/design.md", "grant, refusal and order, for # days", (dynamodb_store.HISTORY_DAYS,)
     ),
     Figure("docs/operate.md", "Lines are kept for # days", (dynamodb_store.HISTORY_DAYS,)),
     Figure("docs/runbook.md", "more than # minutes ahead", (snapshot.AHEAD_SECONDS / 60,)),

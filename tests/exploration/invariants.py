@@ -10,7 +10,6 @@ from exploration.world import (
     GOES,
     MOVES_CAP,
     POLICY,
-    THE_ASSOCIATION,
     TICK_MS,
     Address,
     Invocation,
@@ -75,7 +74,7 @@ def _i1(before: Address, after: Address, call: Call) -> str | None:
     """Terms grow by one with each grant, and one grant has one holder."""
     if call.granted not in (0, 1):
         return f"I1: the term changed by {call.granted}"
-    if not call.granted and after.holder not in (before.holder, 0):
+    if not call.granted and after.holder != before.holder:
         return f"I1: n{after.holder} holds it without a grant"
     return None
 
@@ -87,7 +86,7 @@ def _i2(item: Item, before: Address, after: Address, call: Call) -> str | None:
     holder = item.known[before.holder - 1]
     if holder.age or not claims(holder) or holder.ec2 == GOES:
         return None
-    if after.holder and _alone_quorate(item, after.holder, before.holder):
+    if _alone_quorate(item, after.holder, before.holder):
         return None
     return f"I2: {call.rule} takes it off n{before.holder}, which has just claimed"
 
@@ -112,8 +111,7 @@ def _i3(item: Item, before: Address, after: Address, call: Call) -> str | None:
 
 def _i4(item: Item, call: Call) -> str | None:
     """Nothing moves while paused, orders excepted."""
-    moves = call.granted or (call.address and not call.address.holder)
-    if item.paused and moves and call.rule != "R020":
+    if item.paused and call.granted and call.rule != "R020":
         return f"I4: {call.rule} while the cluster is paused"
     return None
 
@@ -148,17 +146,6 @@ def of_associate(answers: tuple[tuple[int, str], ...]) -> str | None:
     if waited * TICK_MS + POLICY.ec2_call_ms <= POLICY.move_ms:
         return None
     return f"late call: EC2 is called {waited} ticks after the decision"
-
-
-def of_disassociate(state: State, invocation: Invocation) -> str | None:
-    """Only the association on record is ever removed, and never one that a holder relies on."""
-    if invocation.association != THE_ASSOCIATION:
-        return "removal: an association that is not the one on record is removed"
-    if state.ec2 == state.item.address.holder:
-        return f"removal: it is taken off n{state.ec2}, which holds it"
-    if state.item.address.holder and invocation.changed:
-        return "removal: a grant takes it off its old node first, and then nobody has it"
-    return None
 
 
 def of_settle(state: State, invocation: Invocation) -> str | None:

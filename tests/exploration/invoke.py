@@ -10,9 +10,6 @@ from exploration.shipped import PLANS
 from exploration.world import (
     GOES,
     GOES_BUT_CAME_BACK,
-    NO_ASSOCIATION,
-    OLD_ASSOCIATION,
-    THE_ASSOCIATION,
     Invocation,
     Item,
     Known,
@@ -38,7 +35,6 @@ def begin(state: State) -> State:
         True,
         True,
         True,
-        NO_ASSOCIATION,
         0,
     )
     return _with(state, made)
@@ -104,7 +100,6 @@ def _decide(state: State, invocation: Invocation) -> Outcome:
         invocation.version,
         invocation.term,
         invocation.changed,
-        item.address.association,
         call.interface,
     )
     return _with(state, made), invariants.of_decision(item, call)
@@ -114,12 +109,11 @@ def _commit(state: State, invocation: Invocation) -> Outcome:
     call = PLANS[invocation.plan][0]
     if call.address is None or not conditions.may_commit(invocation, call):
         return state, None
-    association = invocation.association if call.address.association else NO_ASSOCIATION
-    after = address_older(call.address, invocation.ticks)._replace(association=association)
+    after = address_older(call.address, invocation.ticks)
     before = state.item.address
     broken = invariants.of_commit(state.item, call, after)
     resumed = before.moving and after.moving and before.deadline != after.deadline
-    renewed = bool(call.granted or (before.holder and not after.holder) or resumed)
+    renewed = bool(call.granted or resumed)
     others = tuple(
         each._replace(term=each.term and not call.granted, changed=each.changed and not renewed)
         for each in state.invocations
@@ -136,11 +130,6 @@ def _follow(state: State, invocation: Invocation, answer: str, broken: str | Non
     call = shipped.continued(invocation.plan, answers)
     if call.kind == "end":
         return state, broken
-    association = invocation.association
-    if call.kind == "settle" and call.address and not call.address.association:
-        association = NO_ASSOCIATION
-    elif call.kind == "settle" and invocation.before == "locate":
-        association = THE_ASSOCIATION
     if call.kind == "associate":
         broken = broken or invariants.of_associate(answers)
     made = Invocation(
@@ -153,7 +142,6 @@ def _follow(state: State, invocation: Invocation, answer: str, broken: str | Non
         False,
         invocation.term,
         invocation.changed,
-        association,
         call.interface,
     )
     return _with(state, made), broken
@@ -164,41 +152,8 @@ def _locate(state: State, invocation: Invocation) -> Outcome:
 
 
 def _associate(state: State, invocation: Invocation) -> Outcome:
-    state = _without_association(state)._replace(ec2=invocation.interface)
-    return _follow(state, invocation._replace(association=THE_ASSOCIATION), "ok", None)
-
-
-def _disassociate(state: State, invocation: Invocation) -> Outcome:
-    """`interface` says here that EC2 was asked for the association to remove."""
-    broken = None
-    if state.ec2 and (invocation.association == THE_ASSOCIATION or invocation.interface):
-        broken = invariants.of_disassociate(state, invocation)
-        state = _without_association(state)._replace(ec2=0)
-    return _follow(state, invocation, "ok", broken)
-
-
-def _without_association(state: State) -> State:
-    """The association that was EC2's is gone, wherever its id is remembered."""
-    address = state.item.address
-    if address.association == THE_ASSOCIATION:
-        address = address._replace(association=OLD_ASSOCIATION)
-    return state._replace(
-        item=state.item._replace(address=address),
-        invocations=tuple(
-            each._replace(association=OLD_ASSOCIATION)
-            if each.association == THE_ASSOCIATION
-            else _item_without_association(each)
-            for each in state.invocations
-        ),
-    )
-
-
-def _item_without_association(invocation: Invocation) -> Invocation:
-    item = invocation.item
-    if item is None or item.address.association != THE_ASSOCIATION:
-        return invocation
-    address = item.address._replace(association=OLD_ASSOCIATION)
-    return invocation._replace(item=item._replace(address=address))
+    state = state._replace(ec2=invocation.interface)
+    return _follow(state, invocation, "ok", None)
 
 
 def _settle(state: State, invocation: Invocation) -> Outcome:
@@ -209,7 +164,6 @@ def _settle(state: State, invocation: Invocation) -> Outcome:
     settled = address._replace(
         moving=False,
         changed=invocation.ticks,
-        association=invocation.association,
         interface=invocation.interface,
     )
     others = tuple(each._replace(changed=False) for each in state.invocations)
@@ -227,6 +181,5 @@ _STEPS = {
     "commit": _commit,
     "locate": _locate,
     "associate": _associate,
-    "disassociate": _disassociate,
     "settle": _settle,
 }

@@ -35,8 +35,7 @@ class Call(NamedTuple):
 
     `address` is what a commit would write, as of the decision; `granted` how many terms it adds,
     `rested` a bit for each report that it rests on. For EC2's calls and a settlement, `interface`
-    is where the address goes or was found; for a removal, 1 if EC2 was asked for what to remove.
-    `end` is the end of the invocation.
+    is where the address goes or was found. `end` is the end of the invocation.
     """
 
     kind: str
@@ -198,8 +197,7 @@ class _Ports:
         return "eipassoc-1"
 
     def disassociate(self, association_id: str) -> None:
-        located = int(association_id == LOCATED)
-        self._answer(Call("disassociate", self._rule, interface=located))
+        raise UnaskedError(association_id)  # No move lasts a minute here.
 
     def append_history(self, entry: HistoryEntry) -> None:
         """The history decides nothing."""

@@ -3,7 +3,7 @@
 Nodes are 1, 2, 3; 0 is nobody. Times are ticks relative to now, and capped where more makes no
 difference to any rule. `steps` tells what may happen, `shipped` what the arbiter makes of it.
 
-Versions, terms, sequence numbers and association ids only grow, and are only ever compared with
+Versions, terms and sequence numbers only grow, and are only ever compared with
 those in force. So each is kept as whether it still is the one in force.
 """
 
@@ -18,7 +18,6 @@ POLICY = Policy(
     answer_ms=TICK_MS,
     move_ms=2 * TICK_MS,
     ec2_call_ms=TICK_MS,
-    release_ms=2 * TICK_MS,
     drift_ms=TICK_MS,
     brake_moves=2,
     brake_window_ms=10**12,
@@ -29,7 +28,6 @@ ALERT_PROMISE_MS, CALM_PROMISE_MS = 1_000, 4_000
 """A report at alert cadence is fresh for 1 tick, a calm one for 3."""
 
 HERE_UNKNOWN, HERE, NOT_HERE = 0, 1, 2
-NO_ASSOCIATION, OLD_ASSOCIATION, THE_ASSOCIATION = 0, 1, 2
 NO_EVIDENCE, GOES, GOES_BUT_CAME_BACK = 0, 1, 2
 UP, GOING, GONE, BACK = 0, 1, 2, 3
 """A node's instance: up, stopped without EC2 having said so yet, stopped, and started again."""
@@ -87,7 +85,6 @@ class Address(NamedTuple):
     moving: bool
     deadline: int
     changed: int
-    association: int
     interface: int
     order: Order | None
     refused: int
@@ -112,7 +109,6 @@ class Invocation(NamedTuple):
         ticks: how long it has stood there.
         overtaken: a bit for each node whose report is no longer the newest.
         version, term, changed: whether what it read of them is still in force.
-        association: which association it would remove, or has made.
     """
 
     before: str
@@ -124,7 +120,6 @@ class Invocation(NamedTuple):
     version: bool
     term: bool
     changed: bool
-    association: int
     interface: int
 
 
@@ -170,7 +165,7 @@ def calm_world(limits: Limits, budget: Budget) -> State:
     said = Said(False, FOR_CAP, (0,) * limits.nodes, False, HERE_UNKNOWN, 0)
     runs = said._replace(runs=True, here=HERE)
     known = [Known(each, 0, 0, NO_EVIDENCE) for each in (runs, *(said,) * (limits.nodes - 1))]
-    address = Address(1, False, 0, CHANGED_CAP, THE_ASSOCIATION, 1, None, 0, 0)
+    address = Address(1, False, 0, CHANGED_CAP, 1, None, 0, 0)
     item = Item(address, False, tuple(known))
     return State((UP,) * limits.nodes, ((),) * limits.nodes, item, 1, (), budget)
 
@@ -228,7 +223,7 @@ def address_older(address: Address, ticks: int) -> Address:
 def _invocation_older(invocation: Invocation) -> Invocation:
     if invocation.item is not None:
         return invocation._replace(item=item_older(invocation.item))
-    if invocation.before in ("associate", "disassociate"):
+    if invocation.before == "associate":
         return invocation  # Nothing that follows depends on how long EC2 took.
     return invocation._replace(ticks=min(invocation.ticks + 1, CHANGED_CAP))
 

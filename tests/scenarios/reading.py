@@ -141,7 +141,7 @@ def expanded(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
 def _expected(section: Section) -> Expected:
     expected = Expected(
         rule=section.text("rule"),
-        kind=choice(section, "kind", "", ("keep", "note", "grant", "release", "resume")),
+        kind=choice(section, "kind", "", ("keep", "note", "grant", "resume")),
         sentence=section.text("sentence"),
         to=section.take("to"),
         calm=section.flag("calm", default=False),

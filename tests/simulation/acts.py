@@ -270,13 +270,12 @@ def disable(scene: Scene) -> End | None:
     return lambda: pacemaker.enable(resource)
 
 
-def claim_at_release(scene: Scene) -> End | None:
-    """Nobody is to run a resource, and it may run again just as its address is taken off."""
+def long_stop(scene: Scene) -> End | None:
+    """Nobody is to run a resource for more than a minute."""
     pacemaker, amount = scene.cluster.pacemaker, scene.fault.amount
     resource = scene.node.resources[0]
     pacemaker.disable(resource)
-    # A second more or less: the report that finds it unused, the commit and the call lie there.
-    seconds = scene.world.setup.release_ms / 1000 + 14.0 * amount
+    seconds = 60.0 + 14.0 * amount
     scene.world.loop.at(seconds, lambda: pacemaker.enable(resource))
     return None
 

@@ -39,7 +39,7 @@ def calls_are_bounded(watch: Watch) -> str | None:
     """Nobody makes EC2 work: so many calls of a kind for one thing of its in a minute."""
     for (kind, who, minute), count in watch.ec2_calls.items():
         if count > MOST_CALLS_A_MINUTE[kind]:
-            return f"{count} calls of {kind} for {who or 'releases'} in minute {minute}"
+            return f"{count} calls of {kind} for {who or 'any address'} in minute {minute}"
     return None
 
 

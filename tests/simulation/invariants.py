@@ -257,7 +257,7 @@ def move_in_time(watch: Watch, invocation: Invocation, allocation_id: str) -> st
 
 
 def removed_by_record_only(watch: Watch, landing: Landing) -> str | None:
-    """Only an association that a release was about is ever removed.
+    """Only the association that a move leaves behind is ever removed.
 
     A call that EC2 carries out long after its client gave up may find that association granted
     again; nothing can prevent that, and R080 puts it right, which I6 judges.
@@ -285,20 +285,6 @@ def not_overtaken(watch: Watch, landing: Landing) -> str | None:
     if watch.world.region.is_of_old or now.term <= landing.term or now.phase is Phase.MOVING:
         return None
     return f"{address.resource} was moved by term {landing.term} after term {now.term} was settled"
-
-
-def released_long_ago(watch: Watch, old: Address) -> str | None:
-    """An address is taken off a node only if nothing has run there for the release time."""
-    node = watch.node(old.holder or "")
-    here = node.peer.resources[old.resource]
-    since = min(here.since, watch.not_running.get((node.instance_id, old.resource), here.since))
-    granted_at, _ = watch.last_granted.get(old.allocation_id, (NEVER, None))
-    since = max(since, granted_at)
-    waited = watch.now - since + watch.clock_error(since) + 0.5
-    if here.role != "Stopped" or waited >= watch.world.region.policy.release_ms / 1000:
-        return None
-    had_it = f"which ran it, or was granted it, {waited:.1f} s ago"
-    return f"{old.resource} was taken off {node.key}, {had_it}"
 
 
 def i8_own_cluster(watch: Watch, report: NodeReport) -> str | None:

@@ -22,13 +22,12 @@ class Overlay:
 
     `numbers`: which of a cluster's resources have one, from 0. `in_one_vpc`: the clusters share
     their tables, and each has addresses of its own; else each has tables of its own, as in another
-    VPC, and they have the same addresses. `is_removed`: tagged `release=remove`.
+    VPC, and they have the same addresses.
     """
 
     numbers: tuple[int, ...]
     tables: int
     in_one_vpc: bool
-    is_removed: bool
 
     def address(self, cluster: int, number: int, resource: str, *, serve_without: bool) -> Address:
         """The address of a resource, with its tables in its id."""
@@ -54,6 +53,6 @@ def with_overlay(setup: Setup, dice: random.Random) -> Setup:
         numbers,
         tables=dice.randint(1, MOST_TABLES),
         in_one_vpc=dice.random() < 0.5,
-        is_removed=dice.random() < 0.3,
     )
+    dice.random()  # Unused, but without this draw every known seed would be another run.
     return dataclasses.replace(setup, overlay=overlay)

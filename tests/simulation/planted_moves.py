@@ -99,9 +99,7 @@ def settled_without_the_call() -> list[Patch]:
     """A grant settles although EC2 was never asked."""
 
     def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
-        if address.holder is None:
-            return Placed(None, called=True)
-        node = snapshot.nodes[address.holder]
+        node = snapshot.nodes[address.holder or ""]
         return Placed(Association("", node.interface_id, node.private_ips[0]), called=True)
 
     return [(Mover, "place", place)]
@@ -116,9 +114,7 @@ def failure_taken_for_success() -> list[Patch]:
         try:
             return original(self, snapshot, address, **how)
         except MoveFailedError:
-            if address.holder is None:
-                return Placed(None, called=True)
-            node = snapshot.nodes[address.holder]
+            node = snapshot.nodes[address.holder or ""]
             return Placed(Association("", node.interface_id, node.private_ips[0]), called=True)
 
     return [(Mover, "place", place)]
@@ -129,11 +125,7 @@ def no_deadline_check() -> list[Patch]:
     """A stalled invocation calls EC2 however late it is."""
 
     def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
-        if address.holder is None:
-            if address.association_id:
-                self.floating_ips.disassociate(address.association_id)
-            return Placed(None, called=True)
-        node = snapshot.nodes[address.holder]
+        node = snapshot.nodes[address.holder or ""]
         ip = node.private_ip(address.private_ip_index)
         association_id = self.floating_ips.associate(address.allocation_id, node.interface_id, ip)
         return Placed(Association(association_id, node.interface_id, ip), called=True)
@@ -158,28 +150,12 @@ def resumed_by_a_look() -> list[Patch]:
 
 
 @mutant
-def disassociated_by_address() -> list[Patch]:
-    """A release takes off whatever association the address has when the call is made."""
-    original = Mover.place
-
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
-        if address.holder is not None:
-            return original(self, snapshot, address, **how)
-        found = self.floating_ips.locate(address.allocation_id)
-        if found:
-            self.floating_ips.disassociate(found.association_id)
-        return Placed(None, called=True)
-
-    return [(Mover, "place", place)]
-
-
-@mutant
 def disassociated_first() -> list[Patch]:
     """A move takes the address off its old node before it puts it on the new one."""
     original = Mover.place
 
     def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
-        if address.holder is not None and address.association_id:
+        if address.association_id:
             self.floating_ips.disassociate(address.association_id)
         return original(self, snapshot, address, **how)
 

@@ -166,12 +166,6 @@ def new_holder_has_a_way() -> list[Patch]:
     return [(claims, "MAPPING_MS", 0)]
 
 
-@mutant
-def unused_at_once() -> list[Patch]:
-    """A released address is taken off at once, before anybody can claim it."""
-    return with_policy(release_ms=1)
-
-
 def _rules_without(*names: str) -> list[Patch]:
     left = tuple(rule for rule in rules.RULES if rule.__name__.split("_")[0] not in names)
     return [(decision_package, "RULES", left)]

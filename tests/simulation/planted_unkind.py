@@ -22,7 +22,7 @@ from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision import case as case_module
 from eip_arbiter.decision import claims, orders, rules
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Grant, Note, Release
+from eip_arbiter.decision.outcome import Grant, Note
 from eip_arbiter.decision.snapshot import OrderKind, Phase, Refusal, Snapshot
 from eip_arbiter.operate import operations, requests
 from eip_arbiter.operate.requests import RefusedError
@@ -108,22 +108,6 @@ def back_off_outlives_its_reason() -> list[Patch]:
         (followup, "clean_up_reason", lambda *_: "a while has passed"),
         (CleanUp, "_mind_changes", untouched),
     ]
-
-
-@mutant
-def released_before_it_was_granted() -> list[Patch]:
-    """How long a node has been without the resource counts from before its grant."""
-
-    def unused(case: Case) -> Any:
-        holder = case.holder
-        if holder is None or holder.report is None or case.claimants or not case.is_fresh(holder):
-            return None
-        state = holder.report.resources.get(case.address.resource)
-        if state is None or state.state != "stopped" or state.for_ms < case.policy.release_ms:
-            return None
-        return Release("R090", "it was released", case.rested_on)
-
-    return replaced("r090", unused)
 
 
 @mutant

@@ -29,9 +29,6 @@ LATE_SECONDS = (5.0, 120.0)
 FATES = ("invocation_crash", "invocation_stall")
 """What can befall an invocation at each of these calls anew: a move is many of them."""
 
-RELEASED = -1
-"""The term under which a route is deleted, as that of a disassociation."""
-
 BAD_REQUEST, FORBIDDEN, DRY_RUN, UNAVAILABLE = 400, 403, 412, 503
 
 
@@ -65,29 +62,25 @@ class RouteClient(_Steps):
         """Makes a route where there is none."""
         return self._change("CreateRoute", parameters)
 
-    def delete_route(self, **parameters: Any) -> dict[str, Any]:
-        """Removes a route, wherever it leads by then."""
-        return self._change("DeleteRoute", parameters)
-
     def _change(self, operation: str, parameters: Mapping[str, Any]) -> dict[str, Any]:
         region, asked_at = self._region, self._loop.now
-        table_id, interface_id = parameters["RouteTableId"], parameters.get("NetworkInterfaceId")
+        table_id, interface_id = parameters["RouteTableId"], parameters["NetworkInterfaceId"]
         destination = parameters["DestinationCidrBlock"]
         snapshot = self.invocation().snapshot
         cluster_id = snapshot.cluster_id if snapshot else ""
         known = snapshot.addresses.values() if snapshot else ()
         terms = [a.term for a in known if f":{destination}=" in a.allocation_id]
-        term = (*terms, 0)[0] if interface_id else RELEASED
+        term = (*terms, 0)[0]
 
         def act() -> dict[str, Any]:
-            self._refuse(operation, table_id, destination, interface_id or "")
+            self._refuse(operation, table_id, destination, interface_id)
             if parameters.get("DryRun"):
                 raise _error(operation, "DryRunOperation", DRY_RUN)
             change = self._tables.change(
                 self._loop.now,
                 table_id,
                 destination,
-                interface_id or "",
+                interface_id,
                 term=term,
                 asked_at=asked_at,
                 lag=region.rng.uniform(0.2, region.metadata_lag_seconds),
@@ -113,7 +106,6 @@ class RouteClient(_Steps):
         wrong = {
             "CreateRoute": "RouteAlreadyExists" if led else "",
             "ReplaceRoute": "" if led else "InvalidParameterValue",
-            "DeleteRoute": "" if led else "InvalidRoute.NotFound",
         }[operation]
         if wrong:
             raise _error(operation, wrong, BAD_REQUEST)
@@ -202,11 +194,6 @@ class NotedRoutes(Ec2Routes):
         self._region.watch.called_ec2("associate", allocation_id)
         self._region.watch.asked(self._steps.invocation(), allocation_id)
         return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
-
-    def disassociate(self, association_id: str) -> None:
-        """As shipped."""
-        self._region.watch.called_ec2("disassociate", "")
-        super().disassociate(association_id)
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """As shipped."""

@@ -63,20 +63,15 @@ class RouteTables:
         """By table and destination: the address that has this route."""
 
         self._journals: dict[str, dict[str, list[Landing]]] = {}
-        self._removed: set[str] = set()
         self._refused: dict[str, list[float]] = {}
         """Since when changes of a table are refused, once for each who forbids it."""
 
         self._refused_until: dict[str, float] = {}
 
-    def carry(
-        self, cluster_id: str, address: Address, *, vpc_id: str, interface_id: str, is_removed: bool
-    ) -> None:
+    def carry(self, cluster_id: str, address: Address, *, vpc_id: str, interface_id: str) -> None:
         """Declares an address in its tables, and makes its routes as an operator does."""
         allocation_id = address.allocation_id
         self._ec2.addresses[allocation_id] = (cluster_id, address)
-        if is_removed:
-            self._removed.add(allocation_id)
         place = Place.of(allocation_id)
         for table_id in place.tables:
             gateway = f"igw-{vpc_id.removeprefix('vpc-')}"
@@ -202,8 +197,7 @@ class RouteTables:
             cluster_id, address = self._ec2.addresses[allocation_id]
             address = self._ec2.retagged.get(allocation_id, address)
             waits = "" if address.serve_without else " serve-without=no"
-            removed = " release=remove" if allocation_id in self._removed else ""
-            said = f"{cluster_id} resource={address.resource}{waits}{removed}"
+            said = f"{cluster_id} resource={address.resource}{waits}"
             tags[f"{DECLARED}{destination}"] = said
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 

@@ -37,7 +37,7 @@ RESERVE_SECONDS = 3.0
 JUST_NOW_SECONDS = 3.0
 SEVERAL_IN_ONE = (
     "partition_flapping",
-    "claim_at_release",
+    "long_stop",
     "claim_kept_back",
     "order_then_death",
     "two_orders",

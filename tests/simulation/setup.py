@@ -76,7 +76,6 @@ class Setup:
     addresses: int
     token_seconds: float
     stops_without_quorum: bool
-    release_ms: int
     climate: dict[str, float]
     faults: tuple[Fault, ...]
     serial: bool
@@ -160,13 +159,14 @@ def _with_elastic_ips(seed: int) -> Setup:
             faults += dead_ways(dice, begin=FIRST_FAULT_SECONDS, end=FIRST_FAULT_SECONDS + length)
     addresses = rng.choice((1, 1, 1, 2))
     second = rng.random() if addresses > 1 else 1.0
+    token_seconds, stops_without_quorum = rng.choice((1.0, 1.0, 3.0)), rng.random() < 0.5
+    rng.randrange(2)  # Unused, but without this draw every known seed would be another run.
     return Setup(
         seed=seed,
         sizes=sizes,
         addresses=addresses,
-        token_seconds=rng.choice((1.0, 1.0, 3.0)),
-        stops_without_quorum=rng.random() < 0.5,
-        release_ms=rng.choice((20_000, 60_000)),
+        token_seconds=token_seconds,
+        stops_without_quorum=stops_without_quorum,
         climate=climate,
         faults=tuple(faults),
         serial=serial,
@@ -210,7 +210,6 @@ def aimed_setup(seed: int, kinds: list[str]) -> Setup:
         addresses=2 if plain else 1,
         token_seconds=1.0,
         stops_without_quorum="left_alone" not in kinds and rng.random() < 0.5,
-        release_ms=60_000,
         climate={},
         faults=tuple(faults),
         serial=False,
@@ -233,7 +232,6 @@ def outage_setup(seed: int, kind: str, seconds: float) -> Setup:
         addresses=1,
         token_seconds=1.0,
         stops_without_quorum=rng.random() < 0.5,
-        release_ms=60_000,
         climate={},
         faults=tuple(faults),
         serial=False,

@@ -110,7 +110,7 @@ def test_a_table_that_ec2_refuses_keeps_no_service_from_starting_where_the_other
         *(1, 120.0),
         Fault("table_refused", 40.0, 70.0, 0, 0, 0.5),
         Fault("holder_dies", 45.0, 70.0, 0, 0, 0.9),
-        overlay=Overlay((0,), tables=3, in_one_vpc=False, is_removed=False),
+        overlay=Overlay((0,), tables=3, in_one_vpc=False),
     )
     assert says(refused, "c1/n2: start eip -> 0")
     assert not says(refused, "c1/n2: start eip -> 1")

@@ -169,9 +169,7 @@ def test_a_settlement_ends_the_waiting_for_a_turn(subject: Subject, known: Snaps
     assert after.snapshot.addresses["eip"].turn_ms == 0
 
 
-def test_a_settlement_of_a_former_term_or_release_is_lost(
-    subject: Subject, known: Snapshot
-) -> None:
+def test_a_settlement_of_a_former_term_or_move_is_lost(subject: Subject, known: Snapshot) -> None:
     first = subject.store.commit(known, granted(known), ())
     assert isinstance(first, Committed)
     address = first.snapshot.addresses["eip"]
@@ -179,8 +177,8 @@ def test_a_settlement_of_a_former_term_or_release_is_lost(
     assert isinstance(second, Committed)
     settled = replace(address, phase=Phase.SETTLED)
     assert isinstance(subject.store.settle(first.snapshot, settled), LostRace)
-    # A release keeps the term, so the time of the change tells the two apart.
-    later = replace(address, term=2, holder=None, changed_at_ms=NOW + 1)
+    # A move for a changed tag keeps the term, so the time of the change tells the two apart.
+    later = replace(address, term=2, changed_at_ms=NOW + 1)
     subject.store.commit(second.snapshot, later, ())
     assert isinstance(subject.store.settle(second.snapshot, replace(settled, term=2)), LostRace)
 

@@ -69,8 +69,7 @@ class ToldByRegion(Watch):
             self.check(routing.moved_back_was_away, old, after)
             return
         if after.holder is None:
-            self.world.result.moves[f"{after.rule} (release)"] += 1
-            self.check(invariants.released_long_ago, old)
+            self.violate(f"never_with_nobody: {after.rule} took {after.resource} off its holder")
             return
         self.check(invariants.i2_answering_holder, old, after)
         self.check(invariants.i2_silent_when_claimed, old, after)

@@ -105,7 +105,6 @@ class SimulatedCluster:
                 *(self.cluster_id, address),
                 vpc_id=f"vpc-{overlay.vpc(index)}",
                 interface_id=self.nodes[setup.seed % len(self.nodes)].interface_id,
-                is_removed=overlay.is_removed,
             )
             return address.allocation_id
         allocation_id = f"eipalloc-{16 * (index + 1) + number + 1:017x}"
@@ -181,9 +180,7 @@ class World:
         )
         self.region.calm_from = setup.calm_from
         self.region.skews = setup.skews
-        self.region.set_policy(
-            release_ms=setup.release_ms, answer_ms=setup.answer_ms, drift_ms=setup.drift_ms
-        )
+        self.region.set_policy(answer_ms=setup.answer_ms, drift_ms=setup.drift_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
         if setup.overlay:

@@ -31,7 +31,7 @@ GRAPHS = {
 DESCRIBE = {"ec2:DescribeAddresses", "ec2:DescribeInstances"}
 MOVE = {"ec2:AssociateAddress", "ec2:DisassociateAddress"}
 LOOK_AT_ROUTES = {"ec2:DescribeRouteTables", "ec2:GetManagedPrefixListEntries"}
-CHANGE_ROUTES = {"ec2:ReplaceRoute", "ec2:CreateRoute", "ec2:DeleteRoute"}
+CHANGE_ROUTES = {"ec2:ReplaceRoute", "ec2:CreateRoute"}
 """Both only with overlay addresses, whose tables may be another account's."""
 
 

@@ -16,7 +16,7 @@ from lab.embedded.intrinsics import NO_VALUE, Resolver
 from lab.embedded.translate import Translation, translate
 
 ROOT = Path(__file__).parents[2]
-CHANGES = ("ec2:ReplaceRoute", "ec2:CreateRoute", "ec2:DeleteRoute")
+CHANGES = ("ec2:ReplaceRoute", "ec2:CreateRoute")
 TABLE = f"arn:aws:ec2:eu-central-1:{ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
 MOVING = ("ArbitrateRole", "OperateRole", "WatchRole")
@@ -64,7 +64,7 @@ def test_the_functions_that_move_addresses_change_tagged_tables_only() -> None:
         for action in CHANGES
     ]
     answers = [answer == "Allowed" for answer in evaluate(asked)]
-    assert answers == ([True] * 3 + [False] * 3) * len(MOVING)
+    assert answers == ([True] * 2 + [False] * 2) * len(MOVING)
 
 
 def test_nobody_else_does_and_no_stack_without_overlay_addresses() -> None:

@@ -61,8 +61,13 @@ def test_the_functions_that_move_addresses_may_assume_it_and_nobody_else(role: A
 
 def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> None:
     own = [policy["PolicyDocument"] for policy in role["Policies"]]
-    changes = ("ec2:ReplaceRoute", "ec2:CreateRoute", "ec2:DeleteRoute")
-    others = ("ec2:DeleteRouteTable", "ec2:ReplaceRouteTableAssociation", "ec2:CreateTags")
+    changes = ("ec2:ReplaceRoute", "ec2:CreateRoute")
+    others = (
+        "ec2:DeleteRoute",
+        "ec2:DeleteRouteTable",
+        "ec2:ReplaceRouteTableAssociation",
+        "ec2:CreateTags",
+    )
     allowed = [
         Request("ec2:DescribeRouteTables", "*", principal=ROLE),
         *(Request(action, TABLE, TAGGED, ROLE) for action in changes),
@@ -72,7 +77,7 @@ def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> Non
         *(Request(action, TABLE, TAGGED, ROLE) for action in others),
     ]
     answers = evaluate([(own, request) for request in (*allowed, *denied)])
-    assert [answer == "Allowed" for answer in answers] == [True] * 4 + [False] * 6
+    assert [answer == "Allowed" for answer in answers] == [True] * 3 + [False] * 6
 
 
 def test_it_may_do_with_routes_what_the_functions_may_in_their_own_account(

@@ -73,8 +73,8 @@ variable "overlay_addresses" {
 
   validation {
     condition = alltrue([for address in values(var.overlay_addresses) : length(setsubtract(keys(address.options),
-    ["priority", "release", "serve-without"])) == 0])
-    error_message = "The options of an overlay address are priority, release and serve-without."
+    ["priority", "serve-without"])) == 0])
+    error_message = "The options of an overlay address are priority and serve-without."
   }
 
   validation {

@@ -41,7 +41,7 @@ class Scenario:
     calls: tuple[str, ...]
     prepare: Callable[[Cluster, Local], Step]
     then: Callable[[Cluster], Iterator[Timed]]
-    holder: str | None
+    holder: str
     unless_crashed_before: int = 0
 
 
@@ -67,13 +67,6 @@ def drifted(cluster: Cluster, local: Local) -> Step:
     cluster.world.associate("n2")
     report = cluster.runs("n1", public_ips=())
     return lambda: local.hear(report, after_seconds=65)
-
-
-def released_long_ago(cluster: Cluster, local: Local) -> Step:
-    local.settle_on_n1(cluster)
-    local.wait(65)
-    report = cluster.stands_by("n1", for_ms=61_000)
-    return lambda: local.hear(report)
 
 
 def split_brain(cluster: Cluster, local: Local) -> Step:
@@ -120,11 +113,6 @@ def n1_goes_on(cluster: Cluster) -> Iterator[Timed]:
         yield 0.1, cluster.stands_by("n2")
 
 
-def all_stopped(cluster: Cluster) -> Iterator[Timed]:
-    yield 10, cluster.stands_by("n1", for_ms=71_000)
-    yield 10, cluster.stands_by("n1", for_ms=81_000)
-
-
 def pacemaker_follows_the_order(cluster: Cluster) -> Iterator[Timed]:
     """Both nodes go on; where the order was accepted, Pacemaker moves the resource at last."""
     yield 9, cluster.runs("n1")
@@ -165,13 +153,6 @@ SCENARIOS = [
         drifted,
         n1_goes_on,
         "n1",
-    ),
-    Scenario(
-        "an address that nobody claims",
-        ("UpdateItem", "UpdateItem", "DisassociateAddress", "PutItem", "UpdateItem"),
-        released_long_ago,
-        all_stopped,
-        None,
     ),
     Scenario(
         "a split-brain is refused",
@@ -226,4 +207,3 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     assert (address.phase, address.order, address.refusal) == (Phase.SETTLED, None, None)
     assert len([m for m in cluster.moves(since) if m.from_interface != m.to_interface]) <= 1
     assert cluster.granted_terms() == list(range(1, address.term + 1))
-    assert len(cluster.history("release")) == (scenario.holder is None)

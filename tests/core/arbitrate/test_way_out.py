@@ -62,7 +62,6 @@ def move(ec2: Ec2, address: Address, now_ms: int, node: Node = NODE) -> str:
     due = replace(address, deadline_ms=now_ms + 10_000)
     snapshot = Snapshot("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
     placed = Mover(ec2, Policy(), lambda: now_ms).place(snapshot, due, look=False)
-    assert placed.association is not None
     return placed.association.association_id
 
 

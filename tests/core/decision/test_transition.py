@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, snapshot
-from eip_arbiter.decision.outcome import Grant, Note, Release, ReportSeen
+from eip_arbiter.decision.outcome import Grant, Note, ReportSeen
 from eip_arbiter.decision.snapshot import Order, Phase, Refusal
 from eip_arbiter.decision.transition import InvariantViolatedError, apply, settle
 
@@ -63,12 +63,6 @@ def test_the_list_of_moves_stays_short() -> None:
     many = tuple(NOW - 1_000 + i for i in range(50))
     after = apply(address(recent_moves_ms=many), grant(), POLICY, NOW)
     assert len(after.recent_moves_ms) == POLICY.brake_moves + 1
-
-
-def test_a_release_keeps_the_term_and_the_association_to_remove() -> None:
-    after = apply(address(), Release("R090", "a sentence", SEEN), POLICY, NOW)
-    assert (after.holder, after.term, after.phase) == (None, 7, Phase.MOVING)
-    assert after.association_id == address().association_id
 
 
 def test_a_note_moves_nothing() -> None:

@@ -352,18 +352,6 @@ class TestWithoutReports:
         assert watched.heard.kinds.count("Move Failed") == 3
         assert cluster.address.phase is Phase.MOVING
 
-    def test_a_release_that_nobody_claims_is_carried_out(
-        self, watched: Watched, cluster: Cluster, local: Local
-    ) -> None:
-        release_ms = local.arbiter.policy.release_ms
-        local.wait(release_ms / 1000)
-        # The report's own record: then its invocation dies.
-        local.crashes(1, lambda: local.hear(cluster.report("n1", for_ms=release_ms)))
-        assert cluster.world.holder() == "n1"
-        watched.look(1)
-        assert cluster.world.holder() is None
-        assert "Address Moved" in watched.heard.kinds
-
 
 def test_a_run_that_dies_after_it_told_tells_again_and_loses_nothing(watched: Watched) -> None:
     watched.calm(failing=("disk full",))

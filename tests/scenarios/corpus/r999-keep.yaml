@@ -69,3 +69,25 @@
     kind: keep
     calm: true
     sentence: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: service-stopped-for-good
+  says: The service was stopped or deleted a day ago, and no other node runs it. The address stays.
+  nodes:
+    n1: {resources: {eip: stopped for 86400 s}}
+    n2: {}
+  addresses: {eip: {holder: n1, granted: 90000 s ago}}
+  expect:
+    rule: R999
+    kind: keep
+    calm: true
+    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: holder-that-has-not-been-able-to-tell-for-long
+  says: Its Pacemaker cannot be read, so nobody knows whether the service runs. The address stays.
+  like: service-stopped-for-good
+  but: {nodes.n1.resources.eip: unknown for 300 s}
+  expect:
+    rule: R999
+    kind: keep
+    calm: true
+    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"

@@ -35,7 +35,6 @@ EC2_LOOK_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
 _SECONDS = {
     "ANSWER_SECONDS": "answer_ms",
     "MOVE_SECONDS": "move_ms",
-    "RELEASE_SECONDS": "release_ms",
     "DRIFT_SECONDS": "drift_ms",
     "START_TIMEOUT_SECONDS": "start_timeout_ms",
     "FUNCTION_TIMEOUT_SECONDS": "function_timeout_ms",

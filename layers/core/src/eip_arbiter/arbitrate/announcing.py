@@ -78,7 +78,7 @@ class Silent:
 def address_moved(
     snapshot: Snapshot, address: Address, came_from: str | None, sentence: str
 ) -> Announcement:
-    """The address is settled on another node, on the same one again, or on nobody.
+    """The address is settled on another node, or on the same one again.
 
     Args:
         snapshot: the cluster after the settlement.

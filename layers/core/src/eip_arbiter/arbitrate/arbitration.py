@@ -263,7 +263,7 @@ class Arbiter:
         after = apply(address, change, self.policy, now)
         line = None
         if not isinstance(change, Resume):  # The line of the grant says it all.
-            kind = "note" if isinstance(change, Note) else "grant" if after.holder else "release"
+            kind = "note" if isinstance(change, Note) else "grant"
             sentence = f"{change.rule}: {change.sentence}"
             line = narrating.line(snapshot, after, kind=kind, at_ms=now, sentence=sentence)
         outcome = self.store.commit(snapshot, after, change.rested_on, line)

@@ -30,7 +30,7 @@ TOLD_MS = 15_000
 class Placed:
     """Where an address is by now, and whether that took a call of ours."""
 
-    association: Association | None
+    association: Association
     called: bool
 
 
@@ -57,12 +57,7 @@ class Mover:
         Raises:
             MoveFailedError: EC2 did not do it, or the time left does not cover the call.
         """
-        if address.holder is None:
-            if address.association_id:
-                self._check_time_left(address)
-                self.floating_ips.disassociate(address.association_id)
-            return Placed(None, called=True)
-        node = snapshot.nodes[address.holder]
+        node = snapshot.nodes[address.holder or ""]
         lacks = node.lacks(address.private_ip_index)
         if lacks:
             raise MoveFailedError("NoPrivateAddress", f"{node.name} {lacks}")

@@ -49,7 +49,7 @@ def line(
     Args:
         snapshot: what the step rests on; its reports are the line's evidence.
         address: as the step leaves it, None where the step is about the whole cluster.
-        kind: grant, release or note.
+        kind: grant or note.
         at_ms: when, by the arbiter's clock.
         sentence: the rule or verb, a colon, and what was done and why.
     """
@@ -66,7 +66,7 @@ def line(
 
 
 def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
-    """The line of the grant or release in force says that EC2 did not do it; others stay."""
+    """The line of the grant in force says that EC2 did not do it; others stay."""
     its_own = entry.kind != "note" and (entry.resource, entry.term, entry.at_ms) == (
         address.resource,
         address.term,

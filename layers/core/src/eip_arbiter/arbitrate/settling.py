@@ -1,4 +1,4 @@
-"""A committed grant or release is carried out at EC2, and what became of it is written and told.
+"""A committed grant is carried out at EC2, and what became of it is written and told.
 
 Nothing is caught here but a failed move, which stays `moving` in the state until R031 resumes it.
 """
@@ -66,8 +66,8 @@ class Settler:
         told = self.outbox.put(snapshot.waiting)
         settled = transition.settle(
             address,
-            placed.association.association_id if placed.association else None,
-            placed.association.interface_id if placed.association else None,
+            placed.association.association_id,
+            placed.association.interface_id,
             self.clock(),
         )
         outcome = self.store.settle(snapshot, settled, told)
@@ -122,7 +122,7 @@ class Settler:
         count. Who tried out of its turn, since somebody else was granted the address, keeps it.
         """
         now = self.clock()
-        if error.code not in THROTTLED or not error.refused or address.holder is None:
+        if error.code not in THROTTLED or not error.refused:
             return 0
         if address.turn_ms > now:
             return address.turn_ms

@@ -64,7 +64,8 @@ def to_address(resource: str, raw: Mapping[str, Any]) -> Address:
         kind=raw.get(key.KIND, ELASTIC_IP),
         holder=raw.get(key.HOLDER),
         term=raw[key.TERM],
-        phase=Phase(raw[key.PHASE]),
+        # An older version could leave a move to nobody, which there is no way to finish.
+        phase=Phase(raw[key.PHASE]) if raw.get(key.HOLDER) else Phase.SETTLED,
         association_id=raw.get("as") or None,
         interface_id=raw.get("e") or None,
         deadline_ms=raw.get("d", 0),

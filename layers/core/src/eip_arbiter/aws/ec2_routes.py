@@ -8,7 +8,7 @@ A route is changed only where its table's tags declare it for this address.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
@@ -71,30 +71,11 @@ class Ec2Routes:
             # declares any more would.
             left, make = place.tables, False
         if left:
-            self._change(
-                place, left, ends, lambda table: self._lead(place, table, interface_id, ends, make)
-            )
+            self._change(place, left, interface_id, ends, make)
         return f"{allocation_id}@{interface_id}"
 
     def disassociate(self, association_id: str) -> None:
-        """Removes the routes where they are declared so, else leaves them.
-
-        Only those that still lead to the association's interface: another's are a newer grant's.
-
-        Raises:
-            MoveFailedError: names each table that still has its route.
-        """
-        allocation_id, _, interface_id = association_id.partition("@")
-        place, ends = Place.of(allocation_id), time.monotonic() + EC2_CALL_MS / 1000
-        left = tuple(
-            table["RouteTableId"]
-            for table in self._seen(place)
-            if target(table, place.destination) == interface_id
-            and _is_declared(table, place)
-            and declared(table)[place.destination].is_removed
-        )
-        if left:
-            self._change(place, left, ends, lambda table: self._remove(place, table))
+        """Does nothing: a route is replaced in one call, and never removed."""
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """One DescribeRouteTables, which may lag behind a change."""
@@ -182,13 +163,9 @@ class Ec2Routes:
         )
 
     def _change(
-        self,
-        place: Place,
-        tables: Collection[str],
-        ends: float,
-        change: Callable[[str], MoveFailedError | None],
+        self, place: Place, tables: Collection[str], interface_id: str, ends: float, make: bool
     ) -> None:
-        """Changes these tables side by side.
+        """Changes these tables side by side; `make` as in `_lead`.
 
         Raises:
             MoveFailedError: one for all that failed, or there was no time left for a call.
@@ -198,7 +175,8 @@ class Ec2Routes:
             text = "the look at the route tables left no time for the change"
             raise MoveFailedError("DeadlineTooNear", text, refused=True)
         with ThreadPoolExecutor(min(len(tables), SIDE_BY_SIDE)) as pool:
-            answers = zip(tables, pool.map(change, tables), strict=True)
+            errors = pool.map(lambda t: self._lead(place, t, interface_id, ends, make), tables)
+            answers = zip(tables, errors, strict=True)
             failed = {table: error for table, error in answers if error}
         if failed:
             raise _unfinished(place, failed)
@@ -220,14 +198,6 @@ class Ec2Routes:
                 once(self._client.create_route, **route)
             except MoveFailedError as second:
                 return second
-        return None
-
-    def _remove(self, place: Place, table: str) -> MoveFailedError | None:
-        """Removes the route of one table; returns what went wrong."""
-        try:
-            once(self._client.delete_route, RouteTableId=table, **place.parameter)
-        except MoveFailedError as error:
-            return None if error.code in NO_ROUTE else error
         return None
 
 

@@ -11,8 +11,6 @@ from dataclasses import dataclass, field
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
-from eip_contract.fields import shown
-
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     TAG_PRIORITY,
@@ -31,9 +29,7 @@ TAG_ROUTES = "eip-arbiter:routes"
 """On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
 the keys below, which name the destinations."""
 DECLARED = "eip-arbiter:route:"
-TAG_RELEASE = "eip-arbiter:release"
-_OPTIONS = (TAG_RESOURCE, TAG_PRIORITY, TAG_SERVE_WITHOUT, TAG_RELEASE)
-_RELEASES = ("", "leave", "remove")
+_OPTIONS = (TAG_RESOURCE, TAG_PRIORITY, TAG_SERVE_WITHOUT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,20 +54,12 @@ class Declared:
         """Whether it goes first where EC2's limit makes many wait."""
         return whole(self.options, TAG_PRIORITY) > 0
 
-    @property
-    def is_removed(self) -> bool:
-        """Whether the routes are removed when nobody serves any more."""
-        return self.options.get(TAG_RELEASE) == "remove"
-
     def wrong_of(self, destination: str) -> str:
         """Which of it cannot be taken; "" for nothing. Nothing can be taken instead."""
         unknown = [key for key in self.options if key not in _OPTIONS]
         found = [
             "" if _is_single(destination) else "only a /32, a /128 or a prefix list is moved",
             f"nobody knows its {unknown[0].rpartition(':')[2]}" if unknown else "",
-            ""
-            if self.options.get(TAG_RELEASE, "") in _RELEASES
-            else f"its release is {shown(self.options[TAG_RELEASE])}, neither leave nor remove",
             wrong_of_address(self.options),
         ]
         return "; ".join(text for text in found if text)

@@ -281,26 +281,8 @@ class Case:
 
     @property
     def is_moving(self) -> bool:
-        """Whether a move is under way.
-
-        A release that nobody finished does not count once another node is to have the address: it
-        removes only the recorded association, so it cannot hurt a new one.
-        """
-        if self.address.phase is not Phase.MOVING:
-            return False
-        order = self.address.order
-        next_holder = self.snapshot.nodes.get(order.target) if order else self.claimant
-        if self.address.holder is not None or next_holder is None:
-            return True
-        return self.is_being_released_from(next_holder)
-
-    def is_being_released_from(self, node: Node) -> bool:
-        """Whether a release under way is about an association that this node still has.
-
-        Granted to it now, it would be given just what the release still removes.
-        """
-        releasing = self.address.phase is Phase.MOVING and self.address.holder is None
-        return releasing and node.interface_id == self.address.interface_id
+        """Whether a move is under way."""
+        return self.address.phase is Phase.MOVING
 
     @property
     def rested_on(self) -> tuple[ReportSeen, ...]:

@@ -44,7 +44,7 @@ def _not_to_be_waited_for(case: Case, order: Order, target: Node) -> str | None:
     """
     unfit = None if order.force else case.unable(target) or case.barred(target)
     unable = unfit or target.lacks(case.address.private_ip_index)
-    if unable is None or case.is_moving_in_time or case.is_being_released_from(target):
+    if unable is None or case.is_moving_in_time:
         return None
     return f"{target.name} {unable}"
 

@@ -62,15 +62,6 @@ class Grant:
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
-    """The address is taken off a node that does not run it."""
-
-    rule: str
-    sentence: str
-    rested_on: tuple[ReportSeen, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class Resume:
     """A move that nobody finished is carried on under its own term, by whoever commits this."""
 
@@ -79,8 +70,8 @@ class Resume:
     rested_on: tuple[ReportSeen, ...] = ()
 
 
-Decision = Keep | Note | Grant | Release | Resume
+Decision = Keep | Note | Grant | Resume
 """A decision about one address."""
 
-Change = Note | Grant | Release | Resume
+Change = Note | Grant | Resume
 """A decision that has to be committed before anything is done."""

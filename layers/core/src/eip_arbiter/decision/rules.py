@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from eip_arbiter.decision import orders
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Release, Resume
+from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume
 from eip_arbiter.decision.snapshot import Node, OrderKind, Phase, Refusal
 
 Rule = Callable[[Case], Decision | None]
@@ -51,8 +51,7 @@ def r020_order(case: Case) -> Decision | None:
         keep = Keep("R020", f"{target.name} keeps {_it(case)}: {pinned}")
         return None if case.is_moving else keep
     # Two calls at once could land in either order.
-    waits = case.is_moving_in_time or case.is_being_released_from(target)
-    if waits or (not order.force and case.unfit(target)):
+    if case.is_moving_in_time or (not order.force and case.unfit(target)):
         return None
     why = f"an operator ordered it (order {order.id})"
     return Grant("R020", _to(case, target, why), rested_on=(), holder=order.target)
@@ -107,7 +106,7 @@ def _goes_on(case: Case) -> bool:
     address = case.address
     if not case.is_moving or case.now_ms < address.deadline_ms:
         return case.is_moving
-    if address.holder is None or (address.order and address.order.target == address.holder):
+    if address.order and address.order.target == address.holder:
         return True
     would = first_of(AUTOMATIC, case)
     return not isinstance(would, Grant) or would.holder == address.holder
@@ -211,27 +210,6 @@ def r072_split_brain(case: Case) -> Decision | None:
     return Note("R072", sentence, case.rested_on, refusal=refusal, order=case.address.order)
 
 
-def r090_unused(case: Case) -> Decision | None:
-    """The holder has not run it for long, and nobody claims it."""
-    holder = case.holder
-    if holder is None or holder.report is None or case.claimants or not case.is_fresh(holder):
-        return None
-    state = holder.report.resources.get(case.address.resource)
-    if state is None or state.state != "stopped":
-        return None
-    # A grant is not released by what was before it.
-    released_ms = min(state.for_ms, holder.report.received_at_ms - case.address.changed_at_ms)
-    if released_ms < case.policy.release_ms:
-        return None
-    since_s = released_ms // 1000
-    return Release(
-        "R090",
-        f"{_it(case)} is taken off {holder.name}, which has not run it for {since_s} s; "
-        "nobody claims it",
-        case.rested_on,
-    )
-
-
 def r999_keep(case: Case) -> Decision:
     """No other rule applies: the address stays where it is."""
     challenged = case.opened_at_ms is not None or bool(case.claimants)
@@ -266,7 +244,6 @@ AUTOMATIC: tuple[Rule, ...] = (
     r071_quorate_side,
     r080_drift,
     r072_split_brain,
-    r090_unused,
     r999_keep,
 )
 RULES: tuple[Rule, ...] = (r010_paused, r020_order, r030_moving, r031_resume, *AUTOMATIC)

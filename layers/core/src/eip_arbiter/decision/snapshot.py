@@ -212,7 +212,7 @@ class Address:
     `kind`: how AWS has it, for those who carry out and tell. `private_ip_index`: on which private
     address of a node; None for one that belongs to a node's interface as a whole, of which no
     metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
-    `changed_at_ms`: the last grant, settlement or release. `rule`: that of the grant in force.
+    `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
     nothing; an id alone is older. `recent_moves_ms`: when it moved by itself. `denials`: so often
     in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start

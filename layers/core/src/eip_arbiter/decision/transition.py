@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_arbiter.decision.outcome import Change, Grant, Note, Release, Resume
+from eip_arbiter.decision.outcome import Change, Grant, Note, Resume
 from eip_arbiter.decision.policy import DRIFT_RULE, Policy
 from eip_arbiter.decision.snapshot import Address, Order, Phase
 
@@ -30,7 +30,7 @@ def apply(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
     granted = isinstance(change, Grant)
     if after.term != address.term + granted:
         raise InvariantViolatedError(f"I1: term {address.term} -> {after.term} by {change.rule}")
-    if after.holder != address.holder and not granted and not isinstance(change, Release):
+    if after.holder != address.holder and not granted:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
     if granted and not change.rested_on and change.rule != "R020":
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
@@ -45,17 +45,16 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
     deadline_ms = now_ms + policy.move_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms)
-    moving = replace(
+    granted = replace(
         address,
+        holder=change.holder,
+        term=address.term + 1,
         phase=Phase.MOVING,
         deadline_ms=deadline_ms,
         changed_at_ms=now_ms,
         rule=change.rule,
         refusal=None,
     )
-    if isinstance(change, Release):
-        return replace(moving, holder=None, turn_ms=0)
-    granted = replace(moving, holder=change.holder, term=address.term + 1)
     by_order = address.order is not None and address.order.target == change.holder
     repeated = address.holder == change.holder and change.rule != DRIFT_RULE
     if address.holder is None or repeated or by_order:
@@ -74,9 +73,7 @@ def ordered(address: Address, order: Order | None) -> Address:
     return replace(address, order=order, ended_orders=ended)
 
 
-def settle(
-    address: Address, association_id: str | None, interface_id: str | None, now_ms: int
-) -> Address:
+def settle(address: Address, association_id: str, interface_id: str, now_ms: int) -> Address:
     """The address after EC2 was seen to agree with the grant in force."""
     denied = address.rule == DRIFT_RULE and association_id == address.association_id
     return replace(

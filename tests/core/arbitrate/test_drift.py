@@ -1,8 +1,6 @@
-"""R080 and R090 at the embedded EC2: an address that was taken away, and one that nobody needs."""
+"""R080 at the embedded EC2: an address that was taken away."""
 
 from __future__ import annotations
-
-from typing import Any
 
 from core.arbitrate.moving import moved_once_to
 from core.harness import Cluster
@@ -63,50 +61,4 @@ class TestR080Drift:
         cluster.world.associate("n1")  # the call of term 1, minutes late
         local.hear(cluster.runs("n2", public_ips=()), after_seconds=65)
         assert (cluster.holder, cluster.address.term) == ("n2", 3)
-        assert cluster.world.holder() == "n2"
-
-
-class TestR090Release:
-    def released(self, cluster: Cluster) -> Any:
-        return cluster.stands_by("n1", for_ms=61_000, public_ips=(cluster.public_ip,))
-
-    def test_a_released_address_that_nobody_claims_is_disassociated(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.wait(65)
-        since = aws.journal.now()
-        local.hear(cluster.stands_by("n1", for_ms=59_000))
-        assert cluster.moves(since) == []
-        local.hear(self.released(cluster))
-        assert [m.operation for m in cluster.moves(since)] == ["DisassociateAddress"]
-        assert (cluster.address.holder, cluster.address.association_id) == (None, None)
-        assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 1)
-        assert len(cluster.history("release")) == 1
-
-    def test_a_release_cannot_remove_an_association_that_is_not_the_recorded_one(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.wait(65)
-        cluster.world.associate("n2")
-        since = aws.journal.now()
-        local.hear(self.released(cluster))
-        assert local.calls.made.count("DisassociateAddress") == 1
-        assert cluster.moves(since) == []
-        assert cluster.world.holder() == "n2"
-        assert (cluster.address.holder, cluster.address.phase) == (None, Phase.SETTLED)
-
-    def test_a_claim_overtakes_a_release_that_nobody_finished(
-        self, cluster: Cluster, local: Local
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.wait(65)
-        old = cluster.address.association_id
-        assert old is not None
-        local.crashes(after=2, what=lambda: local.hear(self.released(cluster)))
-        assert (cluster.address.holder, cluster.address.phase) == (None, Phase.MOVING)
-        local.hear(cluster.claims("n2", lost=()), after_seconds=1)
-        assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
-        local.arbiter.floating_ips.disassociate(old)  # the release's own call, late
         assert cluster.world.holder() == "n2"
