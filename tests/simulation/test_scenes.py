@@ -20,7 +20,7 @@ def scene(
 ) -> Setup:
     """Three nodes, of which the seed decides all that the faults do not."""
     return Setup(
-        *(seed, (3,), 1, 1.0, False, 20_000, {}, faults),
+        *(seed, (3,), 1, 1.0, False, {}, faults),
         serial=False,
         calm_from=calm_from,
         public_ways=public_ways,
