@@ -52,7 +52,16 @@ def test_an_order_is_not_followed_unread() -> None:
         Fault("partition", 99.8, 7.1, 0, 2, 0.18),
         public_ways=True,
     )
-    assert breaks(unread, "order_followed_unread")
+
+    def is_followed_after_its_end() -> bool:
+        timeline = "\n".join(run(unread, keep_timeline=True).timeline)
+        _, afterwards = timeline.split(" ends: ", 1)
+        return "'state': 'moving'" in afterwards
+
+    assert not run(unread).violations
+    assert not is_followed_after_its_end()
+    with planted("order_followed_unread"):
+        assert is_followed_after_its_end()
 
 
 def test_a_failure_of_before_a_start_does_not_take_the_address_off_a_good_holder() -> None:
