@@ -20,7 +20,7 @@ def scene(
 ) -> Setup:
     """Three nodes, of which the seed decides all that the faults do not."""
     return Setup(
-        *(seed, (3,), 1, 1.0, False, 20_000, {}, faults),
+        *(seed, (3,), 1, 1.0, False, {}, faults),
         serial=False,
         calm_from=calm_from,
         public_ways=public_ways,
@@ -52,7 +52,16 @@ def test_an_order_is_not_followed_unread() -> None:
         Fault("partition", 99.8, 7.1, 0, 2, 0.18),
         public_ways=True,
     )
-    assert breaks(unread, "order_followed_unread")
+
+    def is_followed_after_its_end() -> bool:
+        timeline = "\n".join(run(unread, keep_timeline=True).timeline)
+        _, afterwards = timeline.split(" ends: ", 1)
+        return "'state': 'moving'" in afterwards
+
+    assert not run(unread).violations
+    assert not is_followed_after_its_end()
+    with planted("order_followed_unread"):
+        assert is_followed_after_its_end()
 
 
 def test_a_failure_of_before_a_start_does_not_take_the_address_off_a_good_holder() -> None:
@@ -110,7 +119,7 @@ def test_a_table_that_ec2_refuses_keeps_no_service_from_starting_where_the_other
         *(1, 120.0),
         Fault("table_refused", 40.0, 70.0, 0, 0, 0.5),
         Fault("holder_dies", 45.0, 70.0, 0, 0, 0.9),
-        overlay=Overlay((0,), tables=3, in_one_vpc=False, is_removed=False),
+        overlay=Overlay((0,), tables=3, in_one_vpc=False),
     )
     assert says(refused, "c1/n2: start eip -> 0")
     assert not says(refused, "c1/n2: start eip -> 1")

@@ -142,7 +142,7 @@ def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:
 
 
 def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> None:
-    stage = Stage(seed, 3, overlay=Overlay((0,), 4, True, False))
+    stage = Stage(seed, 3, overlay=Overlay((0,), 4, True))
     routes, term = stage.world.region.routes, stage.term
     routes.forbid(stage.world.loop.now, routes.of(stage.cluster.cluster_id)[2][0])
     stage.active.cut_power()
