@@ -19,6 +19,7 @@ from eip_agent.conclude.view import (
 from eip_agent.conclude.view import news as news_of
 from eip_agent.remember.sight import PacemakerView, Sight, Word
 from eip_agent.settings import Settings
+from eip_contract.answer import Answer
 from eip_contract.report import NodeReport, OrderProgress, Pacemaker, ResourceState, Suspect
 from eip_contract.state_item import AddressStatus, ClusterStatus
 
@@ -256,8 +257,8 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
         ({"pacemaker": with_view(state="unknown")}, (), (), 1.0),
         ({"pacemaker": with_view(state="pending")}, (), (), 1.0),
         ({"pacemaker": with_view(state="offline")}, (), (), 10.0),
-        ({"status": status(ME, refused_claimant=PEER)}, (), (), 1.0),
-        ({"status": status(PEER, refused_claimant=ME)}, (), (), 10.0),
+        ({"status": status(ME, answers={PEER: Answer("split")})}, (), (), 1.0),
+        ({"status": status(PEER, answers={ME: Answer("split")})}, (), (), 10.0),
         ({"status": status(ME, phase="moving")}, (), (), 1.0),
         ({"status": status(PEER, phase="moving")}, (), (), 10.0),
     ],

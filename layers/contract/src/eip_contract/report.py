@@ -69,7 +69,7 @@ class ResourceState:
     empty for nowhere; it may be a remote node. `why_not` says why one of them is no good news. No
     decision by itself rests on these; readiness and orders do.
 
-    `claim` is the `seq` of the first report of a start, while that start waits and while its failure
+    `claim` is the `seq` of the first report of a start, while it waits and while its failure
     bans this node. `group` is Pacemaker's group or clone, if another watched resource is in it too.
     """
 

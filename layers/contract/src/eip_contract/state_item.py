@@ -100,7 +100,7 @@ class AddressStatus:
 
     @property
     def is_contested(self) -> bool:
-        """Whether another node than its holder claimed it, and the holder has to go on answering."""
+        """Whether another node claimed it, so that the holder has to go on answering."""
         return any(answer.is_split_brain for answer in self.answers.values())
 
     @property

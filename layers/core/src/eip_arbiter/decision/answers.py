@@ -168,7 +168,7 @@ def _is_denied(case: Case) -> bool:
 
 
 def _another_could_serve(case: Case) -> bool:
-    """Whether Pacemaker could start it on a node that would get it, and that EC2 has not refused."""
+    """Whether Pacemaker could start it on a node that would get it, as far as EC2 has said."""
     address = case.address
 
     def could(node: Node) -> bool:
