@@ -52,7 +52,19 @@ def test_an_order_is_not_followed_unread() -> None:
         Fault("partition", 99.8, 7.1, 0, 2, 0.18),
         public_ways=True,
     )
-    assert breaks(unread, "order_followed_unread")
+
+    def seconds_followed_after_its_end() -> float:
+        timeline = run(unread, keep_timeline=True).timeline
+        ended, followed = (
+            max(float(line.split()[0]) for line in timeline if words in line)
+            for words in (" ends: ", "'state': 'moving'")
+        )
+        return followed - ended
+
+    assert not run(unread).violations
+    assert seconds_followed_after_its_end() < 60
+    with planted("order_followed_unread"):
+        assert seconds_followed_after_its_end() > 120
 
 
 def test_a_failure_of_before_a_start_does_not_take_the_address_off_a_good_holder() -> None:
