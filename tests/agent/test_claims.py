@@ -79,18 +79,6 @@ def test_a_start_that_a_stop_overtook_is_cleaned_up_too(node: FakeNode) -> None:
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 
 
-def test_a_waiting_start_gives_up_when_the_holders_link_is_back(node: FakeNode) -> None:
-    loser = losing(node)
-    time.sleep(0.5)
-    began = time.monotonic()
-    node.write_cluster(links_up=True)
-    while loser.poll() is None and time.monotonic() - began < 10:
-        node.region.peer_seq += 1
-        time.sleep(0.2)
-    assert loser.returncode == 1
-    assert time.monotonic() - began < 4
-
-
 def test_a_start_claims_no_more_once_pacemaker_has_died(node: FakeNode) -> None:
     """It would get the address for a node on which Pacemaker then runs nothing."""
     node.region.grants = False
@@ -255,3 +243,11 @@ def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
     said = "Refused starts could not be kept on disk"
     wait_until(lambda: said in node.log(), "what cannot be kept is said")
     assert node.status()["refused_starts"] == ["eip"]
+
+
+def test_a_waiting_start_gives_up_when_the_arbiter_says_no(node: FakeNode) -> None:
+    loser = losing(node)
+    node.region.reason = "split"
+    assert loser.wait(30) == 1
+    assert "this is a split-brain" in node.log()
+    assert float(node.log().split("after_seconds=")[-1].split()[0]) < 15, "not by its time-out"

@@ -149,3 +149,26 @@ def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> Non
     stage.unserved(40)
     assert any(truth.runs(node, "eip") for node in stage.others)
     assert stage.term == term + 1
+
+
+@pytest.mark.parametrize("seconds", [12, 20, 30])
+def test_an_outage_of_aws_in_a_split_brain_moves_nothing(seed: int, seconds: int) -> None:
+    stage = Stage(seed)
+    stage.cut()
+    stage.unserved(30)
+    term, (other,) = stage.term, stage.others
+    stage.active.cuts_from_aws = other.cuts_from_aws = 1
+    stage.unserved(seconds)
+    stage.active.cuts_from_aws = other.cuts_from_aws = 0
+    assert (stage.unserved(20), stage.term) == (0, term)
+
+
+def test_a_tag_that_was_just_removed_keeps_no_node_from_serving(seed: int) -> None:
+    stage = Stage(seed)
+    (other,), instances = stage.others, stage.ec2.instances
+    plain = instances[other.instance_id]
+    instances[other.instance_id] = replace(plain, node=replace(plain.node, nofailover=True))
+    stage.unserved(65)
+    instances[other.instance_id] = plain
+    stage.standby()
+    assert stage.unserved(30) <= 10

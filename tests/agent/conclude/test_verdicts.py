@@ -106,7 +106,7 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
     whole = starting(status=status(PEER), pacemaker=back, advanced_at={PEER: 99.0})
     verdict = start_verdict(whole, "eip", LAG)
     assert verdict.outcome == "refused"
-    assert "heard of 1.0 s ago" in verdict.reason
+    assert "it runs there" in verdict.reason
     for changes in (
         {"links": {2: False}},
         {"pacemaker": dataclasses.replace(back, running_on={"eip": frozenset()})},

@@ -150,3 +150,15 @@ def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None
     for now in range(10, 40):
         clean_up.step(at(float(now), pacemaker_trouble="no answer"))
     assert not pacemaker.asked
+
+
+def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up.note("eip", 1.0)
+    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    for now in range(10, 300):
+        clean_up.step(at(float(now), pacemaker=served))
+    assert len(pacemaker.asked) == 5
+    clean_up.step(at(300.0))
+    assert len(pacemaker.asked) == 6, "at once when it runs nowhere"

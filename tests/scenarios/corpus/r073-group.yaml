@@ -18,9 +18,9 @@
     sentence: "n2 gets 203.0.113.11 (vip) under term 8: the rest of its group has left n1"
 
 - name: independent-services
-  says: The two resources are not in one group.
+  says: Only the claimant says that the two resources are one group.
   like: half-of-the-group-has-moved
-  but: {nodes.n2.resources.eip: started for 1 s}
+  but: {nodes.n1.resources.eip: started for 60 s}
   narrowly_not: R073
   expect:
     rule: R072

@@ -11,11 +11,10 @@ from typing import TYPE_CHECKING, Callable
 from eip_agent.conclude.verdicts import (
     failure_came_back,
     failure_is_gone,
-    is_behind_a_cut,
     is_seen_now,
     may_start_again,
 )
-from eip_agent.conclude.view import resource_state
+from eip_agent.conclude.view import holder_runs_it, resource_state
 from eip_agent.followup.asking import Run, Say
 from eip_agent.remember.memory import read_json, replace_file
 from eip_agent.remember.sight import NEVER
@@ -23,10 +22,11 @@ from eip_agent.remember.sight import NEVER
 if TYPE_CHECKING:
     from eip_agent.remember.sight import Sight
 
-_JOIN_SECONDS = 2.0
-"""After nodes have joined, Pacemaker needs so long to learn what runs on the holder."""
+_STABLE_SECONDS = 2.0
+"""After a join, Pacemaker needs so long to learn what runs on the holder. After an outage of AWS,
+the holder needs so long to be heard again."""
 
-_PAUSE_SECONDS = 5.0
+_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 5.0, 300.0
 _RETURN_SECONDS = 60.0
 """So long after its news was lost in a join, a failure may be shown again."""
 
@@ -51,6 +51,7 @@ class CleanUp:
         self._path, self._run, self._say, self._take_notes = path, run, say, take_notes
         self._debts = {name: _Debt(now) for name in read_json(path)}
         self._tried_at: dict[str, float] = {}
+        self._pauses: dict[str, float] = {}
         self._gone_at: dict[str, float] = {}
         # Written at once, so that a folder that cannot be written is known before it is needed.
         self._unsaved, self.trouble = True, ""
@@ -82,11 +83,15 @@ class CleanUp:
                 if self._debts.get(resource) is debt:
                     del self._debts[resource]
                     self._gone_at[resource] = s.now
+                    self._pauses.pop(resource, None)
                     self._changed()
             elif self._is_due(s, resource, debt):
                 self._clean_up(s, resource, debt)
 
     def _is_due(self, s: Sight, resource: str, debt: _Debt) -> bool:
+        address = s.address(resource)
+        if resource not in self._pauses or not (address and holder_runs_it(s, resource, address)):
+            self._pauses[resource] = _PAUSE_SECONDS
         # A failed copy that Pacemaker does not stop is blocked, since another one runs.
         over = resource_state(s, resource) in ("stopped", "failed")
         if not may_start_again(s, resource) or not (over or failure_came_back(s, resource)):
@@ -94,10 +99,10 @@ class CleanUp:
             return False
         if debt.ready_since is None:
             debt.ready_since = s.now
-        is_known = is_behind_a_cut(s, resource) or s.now - debt.ready_since >= _JOIN_SECONDS
+        is_stable = s.now - debt.ready_since >= _STABLE_SECONDS
         is_left = not debt.cleaned or resource in s.pacemaker.failed_here
-        paused = s.now - self._tried_at.get(resource, NEVER) < _PAUSE_SECONDS
-        return is_known and is_left and not paused
+        paused = s.now - self._tried_at.get(resource, NEVER) < self._pauses[resource]
+        return is_stable and is_left and not paused
 
     def _came_back(self, s: Sight, resource: str) -> bool:
         """Whether Pacemaker shows a failure of ours again, which it had seemed to have forgotten.
@@ -115,6 +120,8 @@ class CleanUp:
             self._say(text, priority=LOG_WARNING, resource=resource, why=trouble)
         else:
             debt.noted_at, debt.cleaned = s.now, True
+            # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
+            self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
             self._say("Pacemaker forgets the refused start", resource=resource)
 
     def _changed(self) -> None:

@@ -108,7 +108,8 @@ class Arbiter:
         node = snapshot.nodes.get(report.instance_id)
         claimed = [a for r in report.awaiting if (a := snapshot.addresses.get(r))]
         return node is not None and any(
-            node.lacks(address.private_ip_index)
+            node.nofailover
+            or node.lacks(address.private_ip_index)
             or (
                 address.phase is Phase.MOVING
                 and address.holder == node.instance_id

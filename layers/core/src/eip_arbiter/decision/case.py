@@ -72,8 +72,11 @@ class Case:
         return self.claimant if self.claimant and self.leads_group(self.claimant) else None
 
     def leads_group(self, node: Node) -> bool:
-        """Whether the last grant in the address's group went to this node, which still wants it."""
-        states = node.report.resources if node.report else {}
+        """Whether the last grant in the address's group went to this node, which still wants it.
+
+        The holder says what the group is: a claimant could name one to take another's address.
+        """
+        states = self.holder.report.resources if self.holder and self.holder.report else {}
         own = states.get(self.address.resource)
         if own is None or not own.group:
             return False
