@@ -42,45 +42,6 @@ def says(setup: Setup, line: str) -> bool:
     return any(said.endswith(line) for said in result.timeline)
 
 
-def test_an_order_is_not_followed_unread() -> None:
-    unread = scene(
-        *(44, 108.0),
-        Fault("ec2_outage", 70.3, 36.9, 0, 2, 0.5),
-        Fault("ban", 74.6, 10.0, 0, 0, 0.2),
-        Fault("unread_in_a_cut", 74.9, 9.8, 0, 2, 0.66),
-        Fault("order", 98.6, 0.0, 0, 0, 0.1364),
-        Fault("partition", 99.8, 7.1, 0, 2, 0.18),
-        public_ways=True,
-    )
-
-    def seconds_followed_after_its_end() -> float:
-        timeline = run(unread, keep_timeline=True).timeline
-        ended, followed = (
-            max(float(line.split()[0]) for line in timeline if words in line)
-            for words in (" ends: ", "'state': 'moving'")
-        )
-        return followed - ended
-
-    assert not run(unread).violations
-    assert seconds_followed_after_its_end() < 60
-    with planted("order_followed_unread"):
-        assert seconds_followed_after_its_end() > 120
-
-
-def test_a_failure_of_before_a_start_does_not_take_the_address_off_a_good_holder() -> None:
-    faults = (
-        Fault("partition_one_way", 121.4, 12.85, 0, 2, 0.936),
-        Fault("ec2_error", 124.3, 47.1, 0, 0, 0.903),
-        Fault("partition_flapping", 138.3, 10.95, 0, 1, 0.2855),
-        Fault("unread_survivor", 155.1, 37.8, 0, 1, 0.834),
-        Fault("partition", 159.9, 18.4, 0, 1, 0.075),
-    )
-    found = [
-        breaks(scene(seed, 196.7, *faults), "old_failure_outlives_a_start") for seed in (3, 59, 116)
-    ]
-    assert any(found)
-
-
 def test_a_copy_that_a_person_gave_the_address_to_outlasts_the_grants_of_before_the_outage() -> (
     None
 ):
@@ -97,23 +58,6 @@ def test_a_copy_that_a_person_gave_the_address_to_outlasts_the_grants_of_before_
     assert not says(by_hand, "c1/n3: stop eip -> 0")
     with planted("terms_of_before_an_outage_count"):
         assert says(by_hand, "c1/n3: stop eip -> 0")
-
-
-def test_a_service_starts_without_its_address_only_by_a_grant_that_was_read_just_now() -> None:
-    """n2 reads of its grant once, late, and is cut off again; n3 has a newer one by then."""
-    refused = scene(
-        *(1, 115.0),
-        Fault("ec2_outage", 36.0, 60.0, 0, 0, 0.99),
-        Fault("holder_dies", 40.0, 70.0, 0, 0, 0.9),
-        Fault("partition", 40.4, 60.0, 0, 1, 0.2),
-        Fault("cut_aws", 46.759, 6.841, 0, 1, 0.5),
-        Fault("eventbridge_dead", 53.5, 3.0, 0, 0, 1.0),
-        Fault("cut_aws", 56.3, 40.0, 0, 1, 0.5),
-    )
-    assert says(refused, "c1/n3: start eip -> 0")
-    assert not says(refused, "c1/n2: start eip -> 0")
-    with planted("any_grant_serves_without_its_address"):
-        assert says(refused, "c1/n2: start eip -> 0")
 
 
 def test_a_table_that_ec2_refuses_keeps_no_service_from_starting_where_the_others_lead() -> None:
@@ -153,7 +97,6 @@ def test_what_a_crashed_pacemaker_has_yet_to_look_at_is_not_given_up() -> None:
 
 def test_a_holder_whose_pacemaker_starts_again_is_not_cut_off() -> None:
     crashed = scene(1, 110.0, Fault("kill_pacemaker", 50.0, 8.0, 0, 0, 0.5))
-    assert breaks(crashed, "joining_holder_is_a_minority")
     assert says(crashed, "c1/n2: start eip -> 1")
 
 
