@@ -150,11 +150,14 @@ class Twins:
         if snapshot is None:
             return None
         resource = rng.choice(sorted(snapshot.addresses))
+        holder = rng.choice((None, self._instance(number)))
         address = replace(
             snapshot.addresses[resource],
-            holder=rng.choice((None, self._instance(number))),
+            holder=holder,
             term=snapshot.addresses[resource].term + rng.randint(0, 1),
-            phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED)),
+            phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED))
+            if holder
+            else Phase.SETTLED,
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
