@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from lab.cluster.real import RealCluster
 from lab.real_site import RESOURCE_AGENT_PATH, real_site
 from lab.scenes import Scenes
 from lab.stage import Outcome
@@ -78,6 +79,7 @@ def test_a_forced_failover_moves_the_address_and_pacemaker_follows(scenes: Scene
 
 def test_the_refused_node_takes_over_only_when_the_holder_gives_up_for_good(scenes: Scenes) -> None:
     cluster, site, (active, standby) = scenes.cluster, scenes.site, scenes.active()
+    assert isinstance(cluster, RealCluster)
     outcome, began = scenes.begin("a restart and a stop in a split-brain")
     cluster.partition(standby)
     cluster.wait_until(lambda: scenes.stopped_on(standby), "the other start is refused", 70)
