@@ -50,6 +50,10 @@ _SET_UP = (
 _NICENESS = -15
 """A cluster's time-outs are those of a machine that has nothing else to do. Here it has."""
 
+_SESSION_NICENESS = -7
+"""Linux shares the processors among sessions first. Each function and each daemon has its own, and
+together they would starve the emulated AWS that they wait for."""
+
 _PR_SET_PDEATHSIG = 1
 _INTERRUPTED_GRACE_SECONDS = 10
 
@@ -117,8 +121,11 @@ def start(
     libc = ctypes.CDLL(None, use_errno=True)
 
     def die_with_parent() -> None:
-        with contextlib.suppress(PermissionError):  # a container may not allow it
+        with contextlib.suppress(OSError):  # a container may not allow it
             os.nice(_NICENESS)
+            if output is not None or pass_fds:  # it needs no terminal
+                os.setsid()
+                Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS))
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != parent:  # it died before prctl took effect
             os._exit(1)
