@@ -258,6 +258,10 @@ def lasting_setup(seed: int) -> Setup:
     gaps = [rng.choice((0.5, 3.0, 8.0, 20.0, 40.0)) for _ in kinds[1:]]
     times = list(itertools.accumulate(gaps, initial=60.0))
     end = times[-1] + LASTING_SECONDS
+    dice = random.Random(f"{seed} obstacle")
+    if dice.random() < 0.5:  # first an obstacle, then a reason to move
+        kinds[0] = dice.choice(("partition", "partition", "interface_refused"))
+        kinds[1] = dice.choice(("order", "order", "standby", "holder_dies", "stop_stack"))
     return Setup(
         seed=seed,
         sizes=(nodes,),
