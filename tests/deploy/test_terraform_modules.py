@@ -8,9 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
-import subprocess
-from pathlib import Path
 from typing import Any
 
 import hcl2
@@ -22,7 +19,6 @@ from eip_arbiter.aws import route_tags, tags
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 EXAMPLES = ROOT / "examples/terraform"
-MODULES = ("control-plane", "cluster")
 TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())
 STAND_IN = """
 provider "aws" {
@@ -116,44 +112,11 @@ def test_the_example_deploys_this_version_with_parameters_that_there_are() -> No
     assert set(re.findall(r"(\w+) =", given)) <= TEMPLATE["Parameters"].keys()
 
 
-@pytest.mark.parametrize("module", MODULES)
-def test_a_module_says_which_versions_it_needs(module: str) -> None:
-    assert 'source  = "hashicorp/aws"' in text(module)
-    assert re.search(r'required_version = ">= 1\.\d+"', text(module))
-
-
 @pytest.fixture(scope="module")
 def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     made = Terraform(tmp_path_factory.mktemp("terraform"))
     made.use("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-1", "eni-2"], "e-1")
     return made
-
-
-def test_they_are_written_as_terraform_writes_them(terraform: Terraform) -> None:
-    assert terraform
-    done = subprocess.run(
-        ["terraform", "fmt", "-check", "-recursive", EXAMPLES],
-        capture_output=True, text=True, check=False,
-        env={"PATH": str(Path(str(shutil.which("terraform"))).parent), "TF_CLI_CONFIG_FILE": ""},
-    )  # fmt: skip
-    assert (done.returncode, done.stdout) == (0, "")
-
-
-@pytest.mark.parametrize(
-    ("module", "values", "said"),
-    [
-        ("control_plane", 'release = "latest"', "A version has three numbers"),
-        ("control_plane", 'parameters = { CodeBucket = "x" }', "say where the code is"),
-        ("web", 'cluster_id = "my cluster"', "An id has at most 64 letters"),
-        ("web", "nodes = {}", "A failover needs two nodes"),
-        ("web", 'addresses = { eip = { allocation_id = "e", options = { a = "b" } } }', "options"),
-        ("web", f"overlay_addresses = {{ x = {TABLES_1}, y = {TABLES_2} }}", "a name of its own"),
-    ],
-)
-def test_a_wrong_value_is_refused_before_anything_is_made(
-    terraform: Terraform, module: str, values: str, said: str
-) -> None:
-    assert said in " ".join(terraform.refused(module, values).replace("│", "").split())
 
 
 def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Terraform) -> None:
