@@ -33,8 +33,15 @@ def place() -> Iterator[Place]:
             *("resource", "create", "eip", "ocf:eip-arbiter:eip", *start),
             *("meta", "multiple-active=block"),
         )
+        place.cluster.wait_started("eip", "n1")
         pcs("n1", "resource", "create", "app", "ocf:heartbeat:Dummy")
+        # crm_mon shows a fail count only where the resource has been started, as in a real failure.
+        place.cluster.wait_started("app", "n2")
         pcs("n1", "resource", "group", "add", "web", "eip", "app")
+        place.cluster.wait_until(
+            lambda: place.cluster.started_on("app") == place.cluster.started_on("eip") != (),
+            "the group runs on one node",
+        )
         yield place
 
 

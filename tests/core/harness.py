@@ -77,6 +77,10 @@ class Cluster:
             node, **{**claim, "next_report_within_ms": 1_000, "lost": lost, **changes}
         )
 
+    def keeps_claiming(self, node: str, **changes: Any) -> NodeReport:
+        """A claim that outlasts a cold start on a busy machine: no agent repeats it here."""
+        return self.claims(node, next_report_within_ms=30_000, **changes)
+
     def put(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
         """Publishes a report on the bus as its agent would; gives the event's id."""
         node = next(n for n in self.world.nodes.values() if n.instance_id == report.instance_id)

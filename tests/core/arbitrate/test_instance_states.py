@@ -35,7 +35,7 @@ def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
     aws: EmbeddedAws, cluster: Cluster, states: tuple[str, ...]
 ) -> None:
     cluster.settle_on_n1()
-    waiting = cluster.say(cluster.claims("n2"))
+    waiting = cluster.say(cluster.keeps_claiming("n2"))
     assert rules(waiting) == ["R999"]
     since = aws.journal.now()
     heard = ec2_says(cluster, "n1", *states)
@@ -52,7 +52,7 @@ def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
 def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Cluster) -> None:
     # EC2 does not say it again, and the claimant here would wait for the holder's silence.
     cluster.settle_on_n1()
-    cluster.say(cluster.claims("n2"))
+    cluster.say(cluster.keeps_claiming("n2"))
     aws.faults.set(
         "error", service="dynamodb", principal="ArbitrateUrgent", operation="GetItem", times=2 * 2
     )

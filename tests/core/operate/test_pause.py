@@ -15,7 +15,7 @@ def test_nothing_moves_while_paused_and_resume_decides_at_once(cluster: Cluster)
     cluster.settle_on_n1()
     assert cluster.operate("pause", minutes=5)["outcome"] == "paused"
     cluster.say(cluster.report("n1", cause="release"))
-    held_back = cluster.say(cluster.claims("n2", lost=()))
+    held_back = cluster.say(cluster.keeps_claiming("n2", lost=()))
     assert rules(held_back) == ["R010"]
     (line,) = lines(held_back)
     assert "R061: n2 gets" in line["message"]

@@ -46,7 +46,7 @@ def test_what_resume_lets_go_comes_after_it(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("pause", minutes=5)
     cluster.say(cluster.report("n1", cause="release"))
-    cluster.say(cluster.claims("n2", lost=()))
+    cluster.say(cluster.keeps_claiming("n2", lost=()))
     cluster.operate("resume", **AUTHOR)
     moved, resumed, paused, _ = cluster.operate("history")["lines"]
     assert [line["rule"] for line in (moved, resumed, paused)] == ["R061", "resume", "pause"]
