@@ -352,6 +352,7 @@ Resources:
       CodeUri: functions/operate
       Description: "The operator's manual invoke: a verb in, an answer in words out"
       Role: !GetAtt OperateRole.Arn
+      Timeout: 25  # it waits up to 15 s for the outcome of an order
       MemorySize: 1769  # a whole core: a person waits, and what takes less time costs no more
       LoggingConfig: {LogGroup: !Ref OperateLogs}
 

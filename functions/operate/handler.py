@@ -11,6 +11,7 @@ from eip_arbiter.assembly.inspection import assemble_inspection
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_LOOK_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.operate.operations import operate
+from eip_arbiter.operate.outcomes import Outcomes
 from eip_arbiter.operate.requests import RefusedError
 
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
@@ -33,8 +34,9 @@ inspection = assemble_inspection(
 def lambda_handler(event: Any, context: Any) -> dict[str, Any]:
     """Answers one request; a refused one says why and changes nothing."""
     within = arbiter.within(context.get_remaining_time_in_millis())
+    wait = Outcomes(within, inspection.history).wait
     try:
-        return operate(within, event, context.aws_request_id, inspection.verbs())
+        return operate(within, event, context.aws_request_id, inspection.verbs(), wait)
     except RefusedError as refused:
         telemetry.refused(str(refused))
         # `reason` is what the sentence of a refusal was called first; programs may read it.

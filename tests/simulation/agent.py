@@ -7,15 +7,14 @@ watches, judges, reports, answers and follows up is shipped code.
 from __future__ import annotations
 
 import dataclasses
-import math
 import types
-import zlib
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.answer.operations import Operations
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.conclude.verdicts import taken_away
+from eip_agent.conclude.view import SETTLED_STATES
 from eip_agent.followup.asking import COMMAND_SECONDS
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
@@ -38,7 +37,6 @@ if TYPE_CHECKING:
     from simulation.node import Node
 
 _FOLLOW_UP_SECONDS = 1.0
-_BEAT_SECONDS = 1.0
 
 
 class MemoryWords:
@@ -102,8 +100,6 @@ class AgentProcess:
         words = MemoryWords(node)
         board = self.board = Board(node.said_name, node.instance_id, words, say)  # type: ignore[arg-type]
         # No rule may rest on what the scheduler would do: here it is right, wrong or not known.
-        chances = {name: _any_chance(node, name) for name in settings.resources}
-        board.know(chances=chances, chances_at=math.inf)
         # As `eip_agent.remember.last_known`, which a boot does not empty either.
         board.know(status=node.last_known)
         second = Publisher(self._call, board.calling) if node.region.has_url else None
@@ -117,7 +113,7 @@ class AgentProcess:
             lambda: words.take_notes("failed", settings.resources),
         )
         self.losses = Losses(self._crm_resource, say)
-        self.orders = Orders(self._crm_resource, say, f"{node.key}/run/orders.json")
+        self.orders = Orders(self._crm_resource, node.crm_attribute, say)
         self.reporter = Reporter(
             board,
             settings,
@@ -137,7 +133,6 @@ class AgentProcess:
             clean_up=self.clean_up,
             health=types.SimpleNamespace(failing=[]),  # type: ignore[arg-type]
             say=say,
-            now_ms=self._aws_ms,
         )
         watchers.watch_links()
         watchers.observe()
@@ -207,16 +202,12 @@ class AgentProcess:
             if self._facts() != known or self.loop.now >= due:
                 due = self.loop.now + max(0.001, self.reporter.pulse())
                 known = self._facts()
-            self.board.wait(min(due - self.loop.now, self._patience()))
-
-    def _patience(self) -> float:
-        """How long nothing but news can be new; the shipped agent looks each 5 s anyway."""
-        return _BEAT_SECONDS if self.board.glance().orders_since else math.inf
+            self.board.wait(due - self.loop.now)
 
     def _facts(self) -> object:
         """All that a report tells of what the board knows; none while time alone is news."""
         s = self.board.glance()
-        if s.contradicted_since or s.orders_since:
+        if s.contradicted_since:
             return object()
         addresses = s.status.addresses if s.status else None
         trouble = bool(self.board.publish_trouble)
@@ -230,6 +221,7 @@ class AgentProcess:
             self.orders.progress,
             s.pacemaker,
             s.tolerated,
+            s.chances,
             s.last_roles,
             s.ever_seen,
             s.owed,
@@ -245,14 +237,24 @@ class AgentProcess:
         owed = frozenset(self.clean_up.resources)
         if owed != self.board.glance().owed:
             self.board.know(owed=owed)
+        ordered = bool(self.board.glance().orders)
         self._ask_about_health()
-        if owed or self._ordered() or self._lost() or self._noted():
+        self._ask_the_scheduler()
+        if owed or ordered or self.orders.progress or self._lost() or self._noted():
             s = self.board.sight()
             self.clean_up.step(s)
             self.losses.step(s)
             if self.orders.step(s, self._aws_ms()):
                 self.board.know()
-        return _FOLLOW_UP_SECONDS
+        return self.settings.claim_seconds if ordered else _FOLLOW_UP_SECONDS
+
+    def _ask_the_scheduler(self) -> None:
+        """As the shipped outlook: after each look, unless Pacemaker acts or a start waits."""
+        s, node = self.board.glance(), self.node
+        acts = s.pacemaker.under_way or self.board.cadence_seconds < self.settings.alert_seconds
+        if s.chances_at < s.pacemaker_at and s.pacemaker.state in SETTLED_STATES and not acts:
+            chances = {name: Chance(node.could_run(name)) for name in self.settings.resources}
+            self.board.know(chances=chances, chances_at=self._monotonic())
 
     def _ask_about_health(self) -> None:
         """As the shipped outlook, which has Pacemaker's scheduler say whether it matters."""
@@ -260,12 +262,6 @@ class AgentProcess:
         tolerated = s.pacemaker.failing if configuration.runs_red else ()
         if tolerated != s.tolerated:
             self.board.know(tolerated=tolerated)
-
-    def _ordered(self) -> bool:
-        """Whether `Orders.step` may have anything to do: there is, or was, an order."""
-        status = self.board._sight.status  # noqa: SLF001 - without the cost of a whole sight
-        ordered = status and any(a.order_id for a in status.addresses.values())
-        return bool(ordered or self.orders.progress or self.orders.of_others)
 
     def _noted(self) -> bool:
         """Whether the resource agent left a note of a failure."""
@@ -360,10 +356,3 @@ def _repeat(step: Callable[[], float], wake: Event) -> None:
     while True:
         if wake.wait(step()):
             wake.clear()
-
-
-def _any_chance(node: Node, resource: str) -> Chance:
-    """A word of Pacemaker's scheduler; a yes where orders depend on it, so that they are given."""
-    mark = zlib.crc32(f"{node.key} {resource} {node.incarnation}".encode())
-    next_node = (None, "", "n1", "n2", "n9")[mark % 5]
-    return Chance((True, None)[mark // 5 % 2], next_node, "" if mark % 3 else "for a reason")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision.snapshot import Address
 
 from simulation.clock import EPOCH_SECONDS
-from simulation.truth import claims, is_ordered
+from simulation.truth import claims
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
@@ -19,10 +19,8 @@ STEADY_SECONDS = 30.0
 """A link that has been up for so long was up in whatever a fresh report tells."""
 
 
-def i3_evidence(watch: Watch, old: Address, after: Address) -> str | None:
-    """No grant without a fresh claim of its holder, or an order."""
-    if is_ordered(old, after.holder):
-        return None
+def i3_evidence(watch: Watch, after: Address) -> str | None:
+    """No grant without a fresh claim of its holder, not even by an order."""
     heard = watch.heard.get(after.holder or "")
     if heard is None or not claims(heard.report, after.resource):
         return f"{after.rule} gave {after.resource} to {after.holder}, which does not claim it"
@@ -38,7 +36,7 @@ def i3_evidence(watch: Watch, old: Address, after: Address) -> str | None:
 def i3_claim_is_not_from_before(watch: Watch, old: Address, after: Address) -> str | None:
     """A claim that does not even await the address is from after the grant that it overturns."""
     heard = watch.heard.get(after.holder or "")
-    if old.holder is None or heard is None or is_ordered(old, after.holder):
+    if old.holder is None or heard is None:
         return None
     if after.holder == old.holder or after.resource in heard.report.awaiting:
         return None
@@ -78,8 +76,6 @@ def cut_off_in_truth(watch: Watch, old: Address, after: Address) -> str | None:
 
 def i5_newest_word(watch: Watch, old: Address, after: Address) -> str | None:
     """A word that a newer one of the same node took back never counts."""
-    if is_ordered(old, after.holder):
-        return None
     for instance_id in (old.holder, after.holder):
         heard = watch.heard.get(instance_id or "")
         if heard is None:
@@ -90,10 +86,10 @@ def i5_newest_word(watch: Watch, old: Address, after: Address) -> str | None:
     return None
 
 
-def i5_fresh_word(watch: Watch, old: Address, after: Address) -> str | None:
+def i5_fresh_word(watch: Watch, after: Address) -> str | None:
     """A claim counts no longer than it promised, and 30 s, from when it was said in true time."""
     heard = watch.heard.get(after.holder or "")
-    if is_ordered(old, after.holder) or heard is None:
+    if heard is None:
         return None
     report = heard.report
     sent_at = watch.sent.get((report.instance_id, report.incarnation, report.seq))

@@ -18,7 +18,6 @@ from simulation.truth import (
     by_allocation,
     claims,
     is_sent,
-    is_wanted,
     only_claimant_has_quorum,
     runs,
 )
@@ -237,7 +236,7 @@ def i3_landed_by_grant(watch: Watch, landing: Landing) -> str | None:
 def i4_paused(watch: Watch, before: Snapshot, old: Address, after: Address) -> str | None:
     """Nothing is granted while an operator has the cluster paused, orders excepted."""
     since = watch.paused_from.get(before.cluster_id)
-    if since is None or is_wanted(old, after.holder) or is_sent(watch, old, after):
+    if since is None or is_sent(watch, old, after):
         return None
     return f"{after.rule} granted {after.resource}, paused {watch.now - since:.1f} s ago"
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.answers import SILENT_MS
 from eip_arbiter.decision.claims import LONG_WAIT_MS
-from eip_arbiter.decision.snapshot import OrderKind, Phase
+from eip_arbiter.decision.snapshot import Phase
 
 from simulation import truth
 
@@ -27,10 +27,10 @@ TAGS_SECONDS = 65.0
 """Tags are compared each minute: so long a change of them may not be known to the state."""
 COUNTER_SECONDS = 10.0
 """An agent reads in the table, in calm each 5 s, that another's word was taken for its own."""
-SWITCHOVER_SECONDS = 120.0
-"""So long one may stand that Pacemaker does not follow, while the service is where it was."""
-MOVE_LASTS_SECONDS = 60.0
-"""A move's own ban ends by then; a node that booted since does not know of the order."""
+ORDER_SECONDS = 30.0
+"""So long an order may stand that Pacemaker does not follow, while the service is where it was."""
+LEASE_SECONDS = 10.0
+"""The ban of an order's target that died lapses by then."""
 RECONNECT_SECONDS = 3.0
 """A call that began while there was no way gives up, and another one is made."""
 DRIFT_SECONDS = 15.0
@@ -39,12 +39,9 @@ LOOK_SECONDS = 60.0
 """No metadata service tells of an overlay address: only the watch finds that it is away. It looks
 each minute, and leaves alone what was moved within the last one, since EC2's descriptions may be
 late. At each look it moves one address of a cluster back."""
-FOLLOW_SECONDS = 30.0
-"""Pacemaker is given so long to follow a failover (`follow_ms`)."""
 LATE_SECONDS, NEVER = 3.0, -1e9
 SHOWN_SECONDS = 4.0
 """The move of an overlay address lasts until EC2's descriptions show it."""
-PINNED_SECONDS = 45.0
 LOST_COPY_SECONDS = 60.0
 
 
@@ -107,13 +104,10 @@ class Recovery:
         """For how long a resource may be without service, or its cluster busy with it."""
         watch = self._watch
         order = truth.address_of(watch, cluster.cluster_id, resource).order
-        kind, is_served = order and order.kind, truth.is_served(watch, cluster, resource)
         reasons = (
-            # What follows the order's end has its own time.
-            (kind is OrderKind.FAILOVER, FOLLOW_SECONDS),
-            (kind is OrderKind.SWITCHOVER and is_served, SWITCHOVER_SECONDS),
+            (order and truth.is_served(watch, cluster, resource), ORDER_SECONDS),
             (resource in truth.watched_alone(watch, cluster), SHOWN_SECONDS),
-            (truth.is_banned_since_it_booted(watch, cluster, resource), MOVE_LASTS_SECONDS),
+            (truth.is_leased(watch, cluster, resource), LEASE_SECONDS),
             (any(map(self._is_behind_its_counter, cluster.nodes)), COUNTER_SECONDS),
             (truth.died_unheard(watch, cluster, resource), LONG_WAIT_MS / 1000),
             (any(n.owes(resource) for n in cluster.nodes), SILENT_MS / 1000),
@@ -241,18 +235,10 @@ class Lasting:
             self._hold(cluster.cluster_id, resource, watch.now - looked_at)
             return
         healthy = [n for n in running if n is not holder and hears(n)]
-        order = address.order
         settled = address.phase is Phase.SETTLED and holder is not None
-        pinned = order is not None and order.kind is OrderKind.FAILOVER
-        nowhere = holder is not None and truth.stands_still(holder, resource)
-        if settled and pinned and nowhere and healthy:
-            self._lasts(PINNED_SECONDS, "pinned_by_an_order", cluster.cluster_id, resource)
-        else:
-            self._since.pop(("pinned_by_an_order", cluster.cluster_id, resource), None)
         managed = cluster.pacemaker.configuration.manages(resource)
-        following = order is not None and order.target == address.holder
         for node in cluster.nodes:
-            lost = node in healthy and settled and managed and not following
+            lost = node in healthy and settled and managed
             if lost and not node.is_plain(resource) and not any(node.troubles.values()):
                 self._lasts(LOST_COPY_SECONDS, "lost_copy_runs_on", node.key, resource)
             else:

@@ -118,7 +118,6 @@ class Node:
         self.words = {}
         self._plain_running.clear()
         self.resource_agent.files.clear()
-        shims.FILES.pop(f"{self.key}/run/orders.json", None)
         self.peer.process = Process(f"{self.key} pacemaker", self.clock_offset)
         self.start_agent()
         self.start_stack()
@@ -219,6 +218,22 @@ class Node:
         """What the metadata service says is on this instance."""
         return self.region.ec2.shown_ips(self.loop.now, self.interface_id)
 
+    def could_run(self, resource: str) -> bool:
+        """What Pacemaker's scheduler says: whether its group would run here without other nodes."""
+        configuration = self.cluster.configuration
+        return all(
+            (configuration.manages(each) or self.peer.resources[each].role == "Started")
+            and not configuration.forbids(each, self.name)
+            and (each, self.name) not in self.peer.side.cib.failures
+            for each in configuration.group or [resource]
+        )
+
+    def crm_attribute(self, _arguments: list[str]) -> str:
+        """The end of this node's standby."""
+        del self.cluster.configuration.standby[self.name]
+        self.cluster.configured()
+        return ""
+
     def crm_resource(self, arguments: list[str]) -> str:
         """The five things that an agent asks of Pacemaker."""
         if self.peer.stack != "up":
@@ -228,19 +243,18 @@ class Node:
         resource = group[0] if resource == GROUP else resource
         if resource not in self.peer.resources:
             return f"exit status 105: Resource '{resource}' not found"
+        node = arguments[arguments.index("--node") + 1]
         if "--cleanup" in arguments:
             for each in group or [resource]:
-                self.cluster.clean_up(self.peer, each, arguments[arguments.index("--node") + 1])
+                self.cluster.clean_up(self.peer, each, node)
         elif "--refresh" in arguments:
-            self.cluster.refresh(self.peer, resource, arguments[arguments.index("--node") + 1])
-        elif "--move" in arguments:
-            lifetime = arguments[arguments.index("--lifetime") + 1]
-            seconds = 60.0 * int(lifetime.removeprefix("PT").removesuffix("M"))
-            target = arguments[arguments.index("--node") + 1]
-            self.cluster.move(self.peer, resource, target, seconds)
-        else:
-            node = arguments[arguments.index("--node") + 1] if "--node" in arguments else ""
+            self.cluster.refresh(self.peer, resource, node)
+        elif "--clear" in arguments:
             self.cluster.clear(self.peer, resource, node)
+        else:
+            seconds = int(arguments[arguments.index("--lifetime") + 1].strip("PTS"))
+            constrain = self.cluster.move if "--move" in arguments else self.cluster.ban
+            constrain(self.peer, resource, node, seconds)
         return ""
 
     def _executor(self) -> int:

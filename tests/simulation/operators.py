@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.snapshot import Address, Snapshot
+from eip_arbiter.decision.snapshot import Order, Snapshot
 from eip_arbiter.operate.requests import RefusedError
+
+from simulation import standing_by, truth
 
 if TYPE_CHECKING:
     from simulation.invocation import Invocation
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
 
 DONE = ("moved", "accepted", "cancelled", "paused", "resumed", "acknowledged")
 SLACK_MS = 5_000
+SERVED_SECONDS, CALM_SECONDS = 15.0, 30.0
 
 
 def answer_is_true(
@@ -48,13 +51,42 @@ def one_target(_watch: Watch, read: Snapshot, target: str) -> str | None:
     return f"an order was taken for {named}, which is {twins}" if len(twins) > 1 else None
 
 
-def cancelled_moves_nothing(
-    _watch: Watch, _before: Snapshot, old: Address, after: Address
-) -> str | None:
-    """An order that an operator took back sends the address nowhere any more."""
-    if after.rule != "R020" or after.term == old.term or not old.order:
-        return None
-    return f"{old.order.id} was cancelled, and moved the address" if old.order.cancelled else None
+def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
+    """Counts whether an order is served in time; where nothing else is wrong, it has to be.
+
+    Not one that is taken back or replaced, or whose target cannot serve at some time meanwhile.
+    """
+    node, counts = watch.node(order.target), watch.world.result.counts
+    cluster = watch.cluster_of(node)
+    group = cluster.pacemaker.configuration.group or (resource,)
+    standing = [truth.address_of(watch, node.cluster_id, each).order for each in group]
+    is_replaced = any(each and each.issued_at_ms > order.issued_at_ms for each in standing)
+    is_void = is_replaced or order.id in watch.cancelled or order.id not in watch.orders_taken
+    has_failed = not node.could_run(resource) and not any(map(node.owes, group))
+    could = not has_failed and all(standing_by.could_serve(watch, node, r) for r in group)
+    # The move itself may cut the target's way to AWS.
+    has_it = not truth.is_elsewhere(watch, cluster, group[0], [node]) and node.powered
+    if all(
+        truth.runs(node, r) and not truth.is_elsewhere(watch, cluster, r, [node]) for r in group
+    ):
+        counts["order served within 15 s"] += 1
+    elif is_void or not (has_it or could):
+        counts["order taken back, or its target could not serve"] += 1
+    elif watch.now - given_at < SERVED_SECONDS:
+        watch.world.loop.at(0.5, lambda: follow(watch, resource, order, given_at))
+    else:
+        counts["order not served within 15 s"] += 1
+        since = given_at - CALM_SECONDS
+        faults = [fault for fault in watch.faults if fault.at + fault.seconds > since]
+        if len(faults) <= 1 and watch.world.weather.struck_at < since and not has_it:
+            watch.violate(f"i9_orders: {order.id} to {node.key} is not served")
+
+
+def i9_orders_end(watch: Watch) -> str | None:
+    """Each order ends, and the history says why."""
+    told = " ".join(entry.sentence for entry in watch.world.region.store.history.values())
+    lost = [order for order in watch.orders_taken if f"order {order} ends: " not in told]
+    return f"nothing says what became of {lost}" if lost else None
 
 
 def orders_are_on_record(watch: Watch) -> str | None:

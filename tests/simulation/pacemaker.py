@@ -113,18 +113,30 @@ class PacemakerCluster(Transitions):
             for name in peer.side.members
             if self.peers[name].resources[resource].role != "Stopped"
         ]
-        banned = active[0] if active and active[0] != node else None
-        until = self._loop.now + seconds
-        peer.side.cib.wanted[resource] = (node, banned, until)
+        banned = next(
+            (n for n in (*active, self._wanted(peer.side, resource)[1]) if n != node), None
+        )
+        self._constrain(peer, resource, (node, banned), seconds)
+
+    def ban(self, peer: Peer, resource: str, node: str, seconds: float) -> None:
+        """`crm_resource --ban` with a lifetime."""
+        self._constrain(peer, resource, (self._wanted(peer.side, resource)[0], node), seconds)
+
+    def _constrain(
+        self, peer: Peer, resource: str, to_and_off: tuple[str | None, str | None], seconds: float
+    ) -> None:
+        peer.side.cib.wanted[resource] = (*to_and_off, self._loop.now + seconds)
         # Pacemaker looks again when a constraint with a lifetime ends.
         self._loop.at(seconds + 0.1, self._schedule_all)
         peer.side.cib.epoch += 1
         self.schedule(peer.side)
 
-    def clear(self, peer: Peer, resource: str, node: str = "") -> None:
-        """`crm_resource --clear`, of all nodes or of one."""
+    def clear(self, peer: Peer, resource: str, node: str) -> None:
+        """`crm_resource --clear` of one node, which ends an operator's ban as well."""
+        if self.configuration.bans.pop((resource, node), 0):
+            self.configured()
         to, banned, until = peer.side.cib.wanted.pop(resource, (None, None, 0.0))
-        left = to if node and to != node else None, banned if node and banned != node else None
+        left = to if to != node else None, banned if banned != node else None
         if any(left):
             peer.side.cib.wanted[resource] = (*left, until)
         peer.side.cib.epoch += 1

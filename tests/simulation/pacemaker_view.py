@@ -45,6 +45,8 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         )
         if (resource, peer.name) in side.cib.failures:
             failed_here.add(resource)
+    tops = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
+    banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
     return PacemakerView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         dc=side.dc,
@@ -60,7 +62,8 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         node_ids={name: cluster.peers[name].number for name in names},
         roles=roles,
         running_on=running_on,
-        tops={name: GROUP if cluster.configuration.group else name for name in peer.resources},
+        tops=tops,
+        banned_here={tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned},
         failed_here=frozenset(failed_here),
         failing=RED if cluster.configuration.red[peer.name] > 0 else (),
         incomplete=incomplete,

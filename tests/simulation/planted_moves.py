@@ -79,7 +79,7 @@ def settle_overwrites() -> list[Patch]:
 @mutant
 def call_before_commit() -> list[Patch]:
     """EC2 is called first, and the grant is committed after it."""
-    original = Arbiter._commit  # noqa: SLF001
+    original = Arbiter.commit
 
     def commit(self: Arbiter, snapshot: Snapshot, address: Address, change: Any) -> Any:
         holder = getattr(change, "holder", None)
@@ -91,7 +91,7 @@ def call_before_commit() -> list[Patch]:
                 )
         return original(self, snapshot, address, change)
 
-    return [(Arbiter, "_commit", commit)]
+    return [(Arbiter, "commit", commit)]
 
 
 @mutant

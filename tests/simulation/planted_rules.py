@@ -9,11 +9,11 @@ from typing import Any
 
 import eip_arbiter.decision as decision_package
 from eip_arbiter.arbitrate import arbitration
-from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims, rules
 from eip_arbiter.decision.case import REAL_QUORUM, Case
 from eip_arbiter.decision.outcome import Keep
-from eip_arbiter.decision.snapshot import Node, Order, Snapshot
+from eip_arbiter.decision.snapshot import Node, Snapshot
+from eip_arbiter.operate import orders as verbs
 
 from simulation.mutant import Patch, cached, mutant
 
@@ -111,29 +111,20 @@ def pause_forgotten() -> list[Patch]:
 
 
 @mutant
-def order_does_not_pin() -> list[Patch]:
-    """An order grants, but does not hold the address until its target claims."""
-    original = rules.r020_order
-
-    def order(case: Case) -> Any:
-        decided = original(case)
-        return None if isinstance(decided, Keep) else decided
-
-    return replaced("r020", order)
+def order_dropped() -> list[Patch]:
+    """An order is answered as accepted, and never written."""
+    return [(verbs, "_write", lambda _arbiter, case, *_: case.snapshot)]
 
 
 @mutant
-def order_dropped() -> list[Patch]:
-    """An order is answered as accepted, and never written."""
+def order_needs_no_claim() -> list[Patch]:
+    """An order sends the address ahead of the service."""
 
-    def on_order(
-        self: Arbiter, snapshot: Snapshot, resource: str, order: Order, _line: str
-    ) -> Snapshot:
-        address = dataclasses.replace(snapshot.addresses[resource], order=order)
-        addresses = {**snapshot.addresses, resource: address}
-        return dataclasses.replace(snapshot, addresses=addresses)
+    def preferred(case: Case) -> Node | None:
+        others = (node for node in case.snapshot.nodes.values() if node is not case.holder)
+        return next(filter(case.order_to, others), None)
 
-    return [(Arbiter, "on_order", on_order)]
+    return [(Case, "preferred", property(preferred))]
 
 
 @mutant

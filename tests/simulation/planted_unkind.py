@@ -22,8 +22,9 @@ from eip_arbiter.decision import case as case_module
 from eip_arbiter.decision import claims, orders, rules
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Grant, Note
-from eip_arbiter.decision.snapshot import OrderKind, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.operate import operations, requests
+from eip_arbiter.operate import orders as verbs
 from eip_arbiter.operate.requests import RefusedError
 from eip_contract.answer import SPLIT, Answer
 
@@ -60,40 +61,32 @@ def order_followed_unread() -> list[Patch]:
 
 
 @mutant
-def order_pins_until_it_expires() -> list[Patch]:
-    """A failover whose target never takes the resource up pins the address for ten minutes."""
-
-    def ended(case: Case, order: Any) -> str | None:
-        target = case.snapshot.nodes.get(order.target)
-        if case.now_ms >= order.until_ms:
-            return "it expired"
-        held = case.address.holder == order.target and not case.is_moving
-        return "its target claims it" if target and held and case.claims(target) else None
-
-    return [(orders, "ended", ended)]
+def order_stands_until_it_expires() -> list[Patch]:
+    """An order whose target never takes over stands for ten minutes."""
+    return [(orders, "_in_vain", lambda *_: None)]
 
 
 @mutant
 def refused_after_it_was_written() -> list[Patch]:
     """A write whose reply was lost is told as a refusal, though it stands."""
-    original = Arbiter.on_order
+    original = verbs._write  # noqa: SLF001
 
-    def on_order(self: Arbiter, *arguments: Any) -> Any:
-        original(self, *arguments)
+    def write(*arguments: Any) -> Any:
+        original(*arguments)
         raise RefusedError("the state changed meanwhile and nothing was done")
 
-    return [(Arbiter, "on_order", on_order)]
+    return [(verbs, "_write", write)]
 
 
 @mutant
 def author_is_forgotten() -> list[Patch]:
     """The history's line of an order does not say who gave it."""
-    original = Arbiter.on_order
+    original = verbs._write  # noqa: SLF001
 
-    def on_order(self: Arbiter, snapshot: Any, resource: str, order: Any, line: str) -> Any:
-        return original(self, snapshot, resource, order, line.split(" (by ", maxsplit=1)[0])
+    def write(arbiter: Arbiter, case: Case, order: Any, line: str) -> Any:
+        return original(arbiter, case, order, line.split(" (by ", maxsplit=1)[0])
 
-    return [(Arbiter, "on_order", on_order)]
+    return [(verbs, "_write", write)]
 
 
 @mutant
@@ -108,12 +101,8 @@ def order_overtakes_a_call() -> list[Patch]:
     original = rules.r020_order
 
     def order(case: Case) -> Any:
-        standing, holder = case.address.order, case.address.holder
-        failover = standing and standing.kind is OrderKind.FAILOVER
-        moving, nodes = case.address.phase is Phase.MOVING, case.snapshot.nodes
-        target = standing.target if standing and failover and moving else None
-        if target in nodes and holder not in (None, target):
-            return Grant("R020", "an operator ordered it", (), holder=str(target))
+        if case.preferred and case.is_moving:
+            return Grant("R020", "it is ordered", case.rested_on, case.preferred.instance_id)
         return original(case)
 
     return replaced("r020", order)
@@ -211,5 +200,5 @@ def split_brain_is_told_each_time() -> list[Patch]:
         answers = {case.claimant.instance_id: Answer(SPLIT)}
         return Note("R072", "a split-brain", case.rested_on, answers, case.address.order)
 
-    original = Arbiter._commit  # noqa: SLF001
-    return [*replaced("r072", split_brain), (Arbiter, "_commit", forgetful)]
+    original = Arbiter.commit
+    return [*replaced("r072", split_brain), (Arbiter, "commit", forgetful)]

@@ -121,6 +121,12 @@ class CountedEc2(ElasticIpPort):
             raise MoveFailedError("RequestLimitExceeded", "throttled once", refused=True)
         return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
 
+    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002
+        """Why EC2 would refuse."""
+        self._come(DRY_RUN_SECONDS)
+        refused = self._region.ec2.refused[interface_id] > 0
+        return "InvalidNetworkInterfaceID.NotFound" if refused else None
+
     def disassociate(self, association_id: str) -> None:
         """As the port does."""
         self._region.watch.called_ec2("disassociate", "")
@@ -246,12 +252,6 @@ class Preflight(CountedEc2):
         self._come(DESCRIBE_SECONDS)
         if self._region.weather.strikes("ec2_error"):
             raise MoveFailedError("RequestLimitExceeded", "throttled")
-
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002
-        """Why EC2 would refuse."""
-        self._come(DRY_RUN_SECONDS)
-        refused = self._region.ec2.refused[interface_id] > 0
-        return "InvalidNetworkInterfaceID.NotFound" if refused else None
 
 
 class WatchMemory(Ports):

@@ -15,7 +15,6 @@ from simulation.ports import FUNCTION_SECONDS
 from simulation.truth import (
     address_of,
     holders,
-    places,
     places_of,
     problems_of,
 )
@@ -138,37 +137,6 @@ def i7_moves(watch: Watch) -> str | None:
         for moves in own.values():
             if len(moves) > 1:
                 return f"{len(moves)} moves ({', '.join(moves)} s) of {fault}"
-    return None
-
-
-def i9_orders(watch: Watch) -> str | None:
-    """An accepted order is carried out; it may end with a reason instead.
-
-    That of a failover is that its target, or AWS, has got into trouble.
-    """
-    for order in watch.orders:
-        if order.done or order.order_id in watch.cancelled:
-            continue
-        standing = address_of(watch, order.cluster_id, order.resource).order
-        if standing is not None and standing.id == order.order_id:
-            continue  # It waits until its target is fit, or expires.
-        struck_at = max(watch.disturbed.get(order.target, NEVER), watch.world.weather.struck_at)
-        hit = struck_at >= order.at - UNDISTURBED_SECONDS
-        if order.order_id in watch.orders_ended and (order.verb == "switchover" or hit):
-            continue
-        taken_at = watch.orders_taken.get(order.order_id, order.at)
-        # A later one counts even if its operator never got an answer.
-        superseded = any(
-            at > taken_at and watch.order_about[other] == (order.cluster_id, order.resource)
-            for other, at in watch.orders_taken.items()
-        )
-        target = watch.node(order.target).interface_id
-        was_at = places(watch, order.cluster_id, order.resource)
-        earlier = [where for at, where in was_at if at <= order.at]
-        later = [where for at, where in was_at if at > order.at]
-        carried_out = target in [*earlier[-1:], *later]
-        if not superseded and not carried_out:
-            return f"order {order.order_id} ({order.resource} to {order.target}) was lost"
     return None
 
 

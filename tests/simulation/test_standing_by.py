@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from simulation import shims, truth
+from simulation import operators, shims, truth
 from simulation.acts import cut_pairs
+from simulation.configuration import Configuration
 from simulation.node import Node
 from simulation.overlay import Overlay
 from simulation.setup import lasting_setup
@@ -22,7 +23,8 @@ class Stage:
 
     def __init__(self, seed: int, nodes: int = 2, *, group: bool = False, **more: Any) -> None:
         calm = replace(lasting_setup(seed), faults=(), calm_from=1e9, stops_without_quorum=False)
-        self.world = World(replace(calm, sizes=(nodes,), addresses=1 + group, group=group, **more))
+        more.setdefault("addresses", 1 + group)
+        self.world = World(replace(calm, sizes=(nodes,), group=group, **more))
         self.world.begin()
         self.cluster, self.ec2 = self.world.clusters[0], self.world.region.ec2
         self.unserved(60)
@@ -97,6 +99,52 @@ def test_a_group_follows_an_order_for_one_of_its_addresses(seed: int, paused: bo
     stage.world.operator_failover(stage.cluster, stage.others[0], force=True)
     assert stage.unserved(60) <= 15
     assert stage.serves(stage.others[0])
+
+
+OBSTACLES: dict[str, tuple[Callable[[Configuration, Node], object], bool]] = {
+    "standby": (lambda cib, node: cib.standby.update([node.name]), True),
+    "ban": (lambda cib, node: cib.bans.update([("vip", node.name)]), True),
+    "failure": (lambda _, n: n.peer.side.cib.failures.update({("eip", n.name): "start"}), True),
+    "maintenance": (lambda cib, _: setattr(cib, "maintenance", 1), False),
+    "unmanaged": (lambda cib, _: cib.unmanaged.update(["eip"]), False),
+    "EC2 refuses": (lambda _, node: node.region.ec2.refused.update([node.interface_id]), False),
+    "no way to AWS": (lambda _, node: setattr(node, "cuts_from_aws", 1), False),
+}
+"""What keeps a node from serving, and whether `force` lifts it."""
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_an_order_is_served_or_harms_nothing(seed: int, obstacle: str) -> None:
+    stage, (put, is_lifted) = Stage(seed, group=True), OBSTACLES[obstacle]
+    target, term = stage.others[0], stage.term
+    put(stage.cluster.pacemaker.configuration, target)
+    stage.cluster.pacemaker.configured()
+    # So soon that the arbiter has not heard of the obstacle.
+    stage.world.operator_failover(stage.cluster, target, force=False)
+    assert (stage.unserved(35), stage.term) == (0, term)
+    stage.world.operator_failover(stage.cluster, target, force=True)
+    assert stage.unserved(25) <= 5 * is_lifted
+    assert (stage.serves(target), stage.term) == (is_lifted, term + is_lifted)
+    assert operators.i9_orders_end(stage.world.watch) is None
+
+
+def test_the_old_node_serves_again_when_the_target_dies_in_the_move(seed: int) -> None:
+    stage = Stage(seed)
+    stage.world.operator_failover(stage.cluster, stage.others[0], force=False)
+    assert any(stage.unserved(0.5) for _ in range(30))
+    stage.world.watch.disturb(stage.others[0])
+    stage.others[0].cut_power()
+    assert stage.unserved(40) <= 25  # the lease, and the time that a new holder has to speak
+
+
+def test_an_order_leaves_an_independent_service_alone(seed: int) -> None:
+    stage = Stage(seed, addresses=2)
+    stage.cut()
+    stage.unserved(30)
+    before = truth.holders(stage.world.watch)
+    stage.world.operator_failover(stage.cluster, stage.others[0], force=True)
+    stage.unserved(40)
+    assert len(set(truth.holders(stage.world.watch)) - set(before)) == 1
 
 
 @pytest.mark.parametrize("mute_seconds", [3.5, 4.0, 5.0])

@@ -59,12 +59,8 @@ class ToldByRegion(Watch):
         self.check(invariants.i1_terms, before.cluster_id, old, after)
         if after.order and after.order != old.order:
             self.orders_taken[after.order.id] = self.now
-            self.order_about[after.order.id] = (before.cluster_id, after.resource)
-            self.order_targets[after.order.id] = after.order.target
-            if old.order is None or old.order.id != after.order.id:  # and not only cancelled
-                self.check(operators.one_target, read, after.order.target)
-        if old.order and not after.order:
-            self.orders_ended.add(old.order.id)
+            self.check(operators.one_target, read, after.order.target)
+            operators.follow(self, after.resource, after.order, self.now)
         if after.term == old.term and after.holder == old.holder:
             self.check(routing.moved_back_was_away, old, after)
             return
@@ -78,11 +74,10 @@ class ToldByRegion(Watch):
         self.check(evidence.gave_up_in_truth, old, after)
         self.check(evidence.cut_off_in_truth, old, after)
         self.check(evidence.i5_newest_word, old, after)
-        self.check(evidence.i5_fresh_word, old, after)
+        self.check(evidence.i5_fresh_word, after)
         self.check(bounds.not_to_an_untagged_node, old, after)
         self.check(invariants.i4_paused, before, old, after)
-        self.check(operators.cancelled_moves_nothing, before, old, after)
-        self.check(evidence.i3_evidence, old, after)
+        self.check(evidence.i3_evidence, after)
         self.check(evidence.i3_claim_is_not_from_before, old, after)
         self.check(invariants.drift_is_real, old, after)
         self._note_grant(old, after)
@@ -167,7 +162,6 @@ class ToldByRegion(Watch):
         self.old_grants.update(self.grants)
         for known in (self.grants, self.orders_taken, self.heard, self.newest, self.last_granted):
             known.clear()
-        self.orders.clear()
         self.paused_from.clear()
         self.lately.clear()
         self.region_disturbed_at = self.replaced_at = self.now

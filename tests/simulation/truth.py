@@ -6,7 +6,7 @@ import itertools
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, OrderKind, Phase
+from eip_arbiter.decision.snapshot import Address, Phase
 from eip_contract.report import NodeReport
 
 if TYPE_CHECKING:
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from simulation.world import SimulatedCluster
 
 
-FAILOVER = OrderKind.FAILOVER
 UNREAD_START_MS = 5_000
 UNHEARD_SECONDS = 3.0
 """A grant settles within two, and EventBridge's stamps have whole seconds."""
@@ -106,7 +105,7 @@ def problem_of(watch: Watch, cluster: SimulatedCluster, resource: str) -> str | 
     if len(running) != 1 or busy:
         return f"{name} runs on {[node.name for node in running]}, busy: {busy}"
     address = address_of(watch, cluster.cluster_id, resource)
-    if address.order and address.order.kind is OrderKind.SWITCHOVER:
+    if address.order:
         return f"{name} is still to be switched over"
     if is_misplaced(watch, cluster, resource):
         return f"{name} is not where {running[0].key} runs it"
@@ -115,13 +114,11 @@ def problem_of(watch: Watch, cluster: SimulatedCluster, resource: str) -> str | 
     return None
 
 
-def is_banned_since_it_booted(watch: Watch, cluster: SimulatedCluster, resource: str) -> bool:
-    """Whether a move that an order asked for bans a node that has booted since."""
-    for node in cluster.nodes:
-        _, banned, until = node.peer.side.cib.wanted.get(resource, (None, None, 0.0))
-        if banned == node.name and watch.now < until and node.peer.stack_since > until - 60.0:
-            return True
-    return False
+def is_leased(watch: Watch, cluster: SimulatedCluster, resource: str) -> bool:
+    """Whether the ban that an order's target asked for has yet to lapse."""
+    resource = (cluster.pacemaker.configuration.group or [resource])[0]
+    leases = filter(None, (node.peer.side.cib.wanted.get(resource) for node in cluster.nodes))
+    return any(banned and watch.now < until for _, banned, until in leases)
 
 
 def is_served(watch: Watch, cluster: SimulatedCluster, resource: str) -> bool:
@@ -213,16 +210,6 @@ def by_allocation(watch: Watch, cluster_id: str, allocation_id: str) -> Address:
     return next((a for a in known if a.allocation_id == allocation_id), tagged)
 
 
-def is_ordered(old: Address, target: str | None) -> bool:
-    """Whether an operator's failover sends an address there; a switchover only asks Pacemaker."""
-    return is_wanted(old, target) and old.order is not None and old.order.kind is FAILOVER
-
-
-def is_wanted(old: Address, target: str | None) -> bool:
-    """Whether an operator's order of either kind sends an address there."""
-    return old.order is not None and old.order.target == target
-
-
 def only_claimant_has_quorum(watch: Watch, old: Address, after: Address) -> bool:
     claimant, holder = watch.heard.get(after.holder or ""), watch.heard.get(old.holder or "")
     return (
@@ -238,7 +225,7 @@ def is_sent(watch: Watch, old: Address, after: Address) -> bool:
     """Whether an order sends an address to its new holder, or the rest of its group went first."""
     node = watch.node(after.holder or "")
     group = [address_of(watch, node.cluster_id, r) for r in node.cluster.configuration.group]
-    return is_ordered(old, after.holder) or any(
+    return any(a.order and a.order.target == after.holder for a in (old, *group)) or any(
         other.holder == after.holder and other.changed_at_ms > old.changed_at_ms
         for other in group
         if other.resource != old.resource

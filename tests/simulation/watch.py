@@ -46,19 +46,6 @@ class Grant:
 
 
 @dataclass
-class AcceptedOrder:
-    """An operator's order to which `operate` answered that it stands or is done."""
-
-    at: float
-    cluster_id: str
-    resource: str
-    target: str
-    order_id: str
-    verb: str
-    done: bool
-
-
-@dataclass
 class Watch:
     """Notes of one run."""
 
@@ -77,14 +64,9 @@ class Watch:
     """Since when the resource agent says so; Pacemaker's stop may come later."""
 
     orders_taken: dict[str, float] = field(default_factory=dict)
-    order_about: dict[str, tuple[str, str]] = field(default_factory=dict)
     _said: dict[tuple[str, int, int], NodeReport] = field(default_factory=dict)
     said_twice: set[tuple[str, int, int]] = field(default_factory=set)
-    order_targets: dict[str, str] = field(default_factory=dict)
-    """By its name, which another node may say: whom the arbiter took for the target."""
 
-    orders_ended: set[str] = field(default_factory=set)
-    orders: list[AcceptedOrder] = field(default_factory=list)
     told_going: dict[str, int] = field(default_factory=dict)
     """Instances that EC2 said go away, with the incarnation that their agents had."""
 

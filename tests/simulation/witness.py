@@ -10,10 +10,9 @@ from simulation import bounds, liveness, operators, serving, standing_by, truth
 from simulation.sampler import Sampler
 from simulation.told_by_nodes import ToldByNodes
 from simulation.told_by_region import ToldByRegion
-from simulation.watch import NEVER, AcceptedOrder
+from simulation.watch import NEVER
 
 if TYPE_CHECKING:
-    from simulation.node import Node
     from simulation.world import SimulatedCluster
 
 
@@ -25,16 +24,7 @@ class Witness(ToldByRegion, ToldByNodes):
         self.clock_jumps.append((self.now, abs(seconds)))
         self.region_disturbed_at = self.now
 
-    def ordered(
-        self,
-        node: Node,
-        resource: str,
-        order_id: str,
-        *,
-        verb: str,
-        asked_at: float,
-        answer: Any,
-    ) -> None:
+    def ordered(self, order_id: str, verb: str, answer: Any) -> None:
         """An operator was answered."""
         if self.world.region.is_of_old:
             return  # the table that took it was lost meanwhile
@@ -42,17 +32,6 @@ class Witness(ToldByRegion, ToldByNodes):
         self.world.result.counts[f"order {verb} {outcome}"] += 1
         if not isinstance(answer, dict) and outcome not in ("RefusedError", "Killed"):
             self.violate(f"operator_is_answered: {verb} of {order_id} ended with {answer!r}")
-        if outcome in ("moved", "accepted"):
-            accepted = AcceptedOrder(
-                asked_at,
-                node.cluster_id,
-                resource,
-                self.order_targets.get(order_id, node.instance_id),
-                order_id,
-                verb,
-                outcome == "moved",
-            )
-            self.orders.append(accepted)
 
     def paused(self, cluster: SimulatedCluster, asked_at: float, answer: Any) -> None:
         """An operator was answered that a cluster is paused."""
@@ -91,7 +70,7 @@ class Witness(ToldByRegion, ToldByNodes):
             world.result.recovery.append(recovery.longest)
             recovery.judge_moves()
             self._replay_old_reports()
-        self.check(serving.i9_orders)
+        self.check(operators.i9_orders_end)
         self.check(operators.orders_are_on_record)
         self.check(bounds.calls_are_bounded)
         self.check(bounds.notices_are_bounded)

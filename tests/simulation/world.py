@@ -274,7 +274,7 @@ class World:
     ) -> None:
         """An operator moves an address, and may take the order back so many seconds later."""
         resource = self.rng.choice(node.resources)
-        payload = {"verb": "failover", "target": node.name, "force": force}
+        payload = {"verb": "failover", "force": force}
         self._operator_orders(cluster, node, resource, payload, cancel_after)
 
     def operator_switchover(
@@ -283,7 +283,7 @@ class World:
         """An operator asks Pacemaker to move a resource off the node that runs it."""
         resource = self.rng.choice(node.resources)
         holders = [n.name for n in cluster.nodes if truth.runs(n, resource)]
-        payload = {"verb": "switchover", "target": node.name, "holder": (holders or ["n1"])[0]}
+        payload = {"verb": "switchover", "holder": (holders or ["n1"])[0]}
         self._operator_orders(cluster, node, resource, payload, cancel_after)
 
     def _operator_orders(
@@ -295,8 +295,8 @@ class World:
         cancel_after: float,
     ) -> None:
         number = f"order-{self.loop.events}"
+        payload |= {"target": node.name}
         payload |= {"cluster": cluster.cluster_id, "resource": resource, "by": f"op-{number}"}
-        asked_at = self.loop.now
 
         def answered(answer: Any, invocation: Invocation) -> None:
             self.tell(f"operator: {payload} -> {answer}")
@@ -304,7 +304,7 @@ class World:
             verb = payload["verb"]
             if invocation.store is not self.region.store:
                 return  # a table of before took it
-            self.watch.ordered(node, resource, number, verb=verb, asked_at=asked_at, answer=answer)
+            self.watch.ordered(number, verb, answer)
 
         arbiter = self.region.arbiter
         self.region.call(lambda: operations.operate(arbiter, payload, number), answered)

@@ -26,7 +26,7 @@ MEANINGS = {
     Exit.REFUSED: "the arbiter refused the request; nothing changed",
     Exit.UNKNOWN: "it may or may not have been done: see `status` and `history`",
     Exit.UNREACHABLE: "no answer: credentials, permissions or the network",
-    Exit.TIMEOUT: "`--wait` gave up waiting; the order still stands",
+    Exit.TIMEOUT: "it is not done in time; the order or the move goes on",
     Exit.DECLINED: "you answered no; nothing was done",
     Exit.INTERRUPTED: "interrupted by Ctrl-C; an order that was sent still stands",
 }

@@ -1,7 +1,9 @@
-"""The commands that move something: they show what would happen, ask, and can wait for the end."""
+"""The commands that move something: they show what would happen, ask, and wait for the end."""
 
 from __future__ import annotations
 
+import contextlib
+import time
 import uuid
 from collections.abc import Mapping
 from typing import Any
@@ -12,42 +14,44 @@ from eip_arbiter_cli import tables
 from eip_arbiter_cli.exits import CommandError, Exit
 from eip_arbiter_cli.options import Context, common, complete_cluster, pass_context
 from eip_arbiter_cli.remote import ControlPlane, who
-from eip_arbiter_cli.waiting import Goal, follow, wait_until_ok
 
-_WAIT_SECONDS = {"switchover": 150, "failover": 620}
-"""A little longer than the order stands, so that its end is seen."""
-_DEFAULTS = " and ".join(f"{seconds} for {verb}" for verb, seconds in _WAIT_SECONDS.items())
-_PLANNED = (
-    "The service follows some seconds later, when Pacemaker has started it on {}. For planned work "
-    "use `eip-arbiter switchover`."
-)
-_DOWN = "{0} does not report. If it is down, nobody is served until the order ends."
+_WAIT_SECONDS = 620
+"""A little longer than an order stands, so that its end is seen."""
+_CALM_SECONDS = 15.0
+"""Twice as long as the nodes take after a move to say where Pacemaker would start it next."""
+_EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
 
 def add_moves(group: click.Group) -> None:
     """Adds the commands of this module."""
-    group.add_command(switchover)
-    group.add_command(failover)
-    group.add_command(cancel)
+    for command in (switchover, failover, move, cancel):
+        group.add_command(command)
 
 
-def _order_options(command: Any) -> Any:
+def _move_options(command: Any) -> Any:
     for option in (
         click.argument("cluster", required=False, shell_complete=complete_cluster),
         click.option("--to", "target", help="The node to move to; left out: the only other."),
         click.option("--resource", help="The Pacemaker resource; left out: the only one."),
         click.option("--dry-run", is_flag=True, help="Say what would happen, and stop there."),
         click.option("-y", "--yes", is_flag=True, help="Do not ask."),
-        click.option("--wait", is_flag=True, help="Show the progress until it is done."),
-        click.option(
-            "--timeout",
-            type=click.IntRange(1),
-            help=f"Seconds that --wait waits; left out: {_DEFAULTS}.",
-        ),
         click.option("-m", "--reason", help="Why; the history keeps it."),
         common,
         pass_context,
     )[::-1]:
+        command = option(command)
+    return command
+
+
+def _order_options(command: Any) -> Any:
+    for option in (
+        _move_options,
+        click.option("--force", is_flag=True, help="Lift the node's failures, bans and standby."),
+        click.option("--wait/--no-wait", default=True, help="Show the progress until it is done."),
+        click.option(
+            "--timeout", type=click.IntRange(1), default=_WAIT_SECONDS, help="Seconds to wait."
+        ),
+    ):
         command = option(command)
     return command
 
@@ -57,20 +61,32 @@ def _order_options(command: Any) -> Any:
 def switchover(context: Context, /, **options: Any) -> Exit:
     """Move the service, and the address follows.
 
-    Use it while both nodes are well.
+    Nothing stops unless EC2 and the other node's Pacemaker say that it would work.
     """
     return _order(context, "switchover", options)
 
 
 @click.command()
-@click.option("--force", is_flag=True, help="Even to a node that is not fit to take over.")
 @_order_options
 def failover(context: Context, /, **options: Any) -> Exit:
-    """Move the address now; Pacemaker follows.
+    """The same as switchover.
 
-    Use it when the active node does not answer, or `switchover` is refused.
+    Both work in a split-brain, and when the active node does not answer.
     """
     return _order(context, "failover", options)
+
+
+@click.command()
+@click.option("--force", is_flag=True, help="Even to a node that must not get it by itself.")
+@_move_options
+def move(context: Context, /, **options: Any) -> Exit:
+    """Move only the address, for a service outside Pacemaker."""
+    wanted, _ = _confirmed(context, "move", options)
+    if wanted is None:
+        return Exit.OK
+    answer = context.plane.ask("move", **wanted)
+    context.show(answer)
+    return _EXITS[answer["outcome"]]
 
 
 @click.command()
@@ -90,15 +106,55 @@ def cancel(context: Context, /, **options: Any) -> None:
         raise CommandError(f"no order stands for {_it(address)}", Exit.REFUSED)
     # What is cancelled is what was shown, not what somebody ordered meanwhile.
     meant = options["order"] or standing["id"]
-    if address["holder"] == standing["target"]:
-        context.tell("The address goes back if another node still runs the service.")
-    context.confirm(f"Cancel {tables.order(standing)} of {_it(address)}?", yes=options["yes"])
+    context.confirm(
+        f"Cancel the order of {_it(address)} {tables.order(standing)}?", yes=options["yes"]
+    )
     asked = {"resource": address["resource"], "order": meant, "by": who()}
     asked["reason"] = options["reason"]
     context.show(context.plane.ask("cancel", cluster=name, **asked))
 
 
 def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
+    wanted, was_ok = _confirmed(context, verb, options)
+    if wanted is None:
+        return Exit.OK
+    wanted["request_id"] = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
+    began, said = time.monotonic(), ""
+    answer = context.plane.ask(verb, wait_seconds=0, **wanted)
+    seconds = options["timeout"] if options["wait"] else 0
+    while answer["outcome"] == "accepted" and (passed := time.monotonic() - began) < seconds:
+        if answer["sentence"] != said:
+            said = answer["sentence"]
+            context.tell(f"{passed:4.0f} s  {said}")
+        try:
+            answer = context.plane.ask(verb, wait_seconds=1, **wanted)
+        except CommandError as error:
+            # The order stands whether we see it or not.
+            answer = {**answer, "sentence": f"nothing is seen of the order: {error}"}
+            time.sleep(1.0)
+    if answer["outcome"] == "accepted":
+        stands = f"order {context.order} still stands: {answer['sentence']}"
+        context.show({**answer, "sentence": stands})
+        return Exit.TIMEOUT if options["wait"] else Exit.OK
+    context.order = ""
+    context.show(answer)
+    if answer["outcome"] == "moved" and was_ok:
+        until = min(time.monotonic() + _CALM_SECONDS, began + seconds)
+        _wait_until_ok(context.plane, wanted["cluster"], until)
+    return _EXITS[answer["outcome"]]
+
+
+def _wait_until_ok(plane: ControlPlane, cluster: str, until: float) -> None:
+    """A script's next command should find the cluster as well as this one did."""
+    with contextlib.suppress(CommandError):
+        while time.monotonic() < until and plane.ask("status", cluster=cluster)["state"] != "ok":
+            time.sleep(1.0)
+
+
+def _confirmed(
+    context: Context, verb: str, options: Mapping[str, Any]
+) -> tuple[dict[str, Any] | None, bool]:
+    """Shows the plan and asks. Gives the request, None after a dry run, and whether all was ok."""
     plane, name = context.plane, context.cluster(options["cluster"])
     before = plane.ask("status", cluster=name)
     address = _address(before, options["resource"])
@@ -109,38 +165,19 @@ def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
         "cluster": name,
         "resource": address["resource"],
         "target": options["target"] or _other_node(before, address),
-        "holder": address["holder"] if verb == "switchover" else None,
+        "holder": None if verb == "move" else address["holder"],
     }
-    would, warning = _rehearse(plane, verb, wanted, force=bool(options.get("force")))
-    wanted["force"] = options.get("force") or None
+    would, warning = _rehearse(plane, verb, wanted, force=options["force"])
     if options["dry_run"] and context.wants_json:
         context.show(would)
-        return Exit.OK
-    _show_plan(context, before, address, would, warning)
-    if any(node["node"] == would["to"] and node.get("silent") for node in before["nodes"]):
-        context.tell(_DOWN.format(would["to"]), tables.COLOURS["critical"])
-    elif verb == "failover" and _is_served(before, address):
-        context.tell(_PLANNED.format(would["to"]), tables.COLOURS["warning"])
+    else:
+        _show_plan(context, before, address, would, warning)
     if options["dry_run"]:
-        return Exit.OK
+        return None, False
     needs = "--yes" if options["target"] else f"--yes --to {wanted['target']}"
     context.confirm(f"Order this {verb}?", yes=options["yes"], needs=needs)
-    request_id = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
-    said = {"by": who(), "reason": options["reason"]}
-    answer = plane.ask(verb, request_id=request_id, **wanted, **said)
-    if not options["wait"]:
-        context.show(answer)
-        return Exit.PROBLEMS if answer["outcome"] == "ended" else Exit.OK
-    context.tell(f"Order {request_id}: {answer['sentence']}")
-    goal = Goal(name, address["resource"], request_id, str(answer["to"]))
-    seconds = options["timeout"] or _WAIT_SECONDS[verb]
-    ending = follow(plane, goal, seconds, context.tell)
-    if ending.status is Exit.OK:
-        context.order = ""  # it stands no longer
-        if before.get("state") == "ok":
-            wait_until_ok(plane, goal, ending, seconds, context.tell)
-    context.show({**answer, "outcome": _OUTCOMES[ending.status], "sentence": ending.sentence})
-    return ending.status
+    said = {"force": options["force"], "by": who(), "reason": options["reason"]}
+    return wanted | said, before["state"] == "ok"
 
 
 def _rehearse(
@@ -175,9 +212,6 @@ def _show_plan(
     context.tell("Open TCP connections to the address will break.")
 
 
-_OUTCOMES = {Exit.OK: "moved", Exit.PROBLEMS: "ended", Exit.TIMEOUT: "accepted"}
-
-
 def _address(answer: Mapping[str, Any], resource: str | None) -> Mapping[str, Any]:
     """The address that is meant: of the named resource, or the only one."""
     known: dict[str | None, Mapping[str, Any]] = {
@@ -189,17 +223,6 @@ def _address(answer: Mapping[str, Any], resource: str | None) -> Mapping[str, An
         return next(iter(known.values()))
     what = f"{answer['cluster']} has no {resource}" if resource else "say which --resource"
     raise CommandError(f"{what}: it has {', '.join(map(str, known)) or 'no address'}", Exit.USAGE)
-
-
-def _is_served(answer: Mapping[str, Any], address: Mapping[str, Any]) -> bool:
-    """Whether the active node answers and runs the service."""
-    return any(
-        node["node"] == address["holder"]
-        and node["report"] is not None
-        and not node.get("silent")
-        and node["resources"].get(address["resource"]) == "started"
-        for node in answer["nodes"]
-    )
 
 
 def _other_node(answer: Mapping[str, Any], address: Mapping[str, Any]) -> str:

@@ -40,7 +40,7 @@ MOST_NAMED = 10
 CONFIG_FILE = Path("~/.config/eip-arbiter/config")
 SETTINGS = ("stack", "region", "profile", "cluster")
 _ASKED_AGAIN, _PAUSE_SECONDS = 3, 1.0
-_ANSWER_SECONDS = 12
+_ANSWER_SECONDS = 28
 """A little longer than the function may take, so that its own word about a slow AWS arrives."""
 
 

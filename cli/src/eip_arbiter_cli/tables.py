@@ -165,10 +165,9 @@ def order(standing: Mapping[str, Any] | None) -> str:
     """A standing order in a few words; a dash for none."""
     if not standing:
         return "-"
-    cancelled = ", cancelled" if standing["cancelled"] else ""
     until = local(standing["until"])
     ends = f"{standing['id']}, until {until} at the latest"
-    return f"{standing['verb']} to {standing['target']} ({ends}){cancelled}"
+    return f"to {standing['target']} ({ends})"
 
 
 def local(moment: str) -> str:

@@ -18,7 +18,7 @@ from eip_agent.answer.operations import Operations
 from eip_agent.answer.server import LocalServer
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.followup.asking import crm_resource
+from eip_agent.followup.asking import ask
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
 from eip_agent.followup.orders import Orders
@@ -81,7 +81,7 @@ class Agent:
         second = Publisher(urgent.put_report, self._board.calling)
         ways = self._board.publishing, second if settings.function_url else None
         self._publisher = Publisher(events.put_report, *ways)
-        ask_pacemaker = partial(_ask_pacemaker, shlex.split(settings.crm_resource))
+        ask_pacemaker = partial(ask, shlex.split(settings.crm_resource))
         debts = os.path.join(settings.state_dir, "failed-starts.json")
         self._clean_up = CleanUp(
             debts,
@@ -91,7 +91,7 @@ class Agent:
             lambda: words.take_notes("failed", settings.resources),
         )
         self._losses = Losses(ask_pacemaker, say)
-        self._orders = Orders(ask_pacemaker, say, os.path.join(run_dir, "orders.json"))
+        self._orders = Orders(ask_pacemaker, partial(ask, ["crm_attribute"]), say)
         self._health = Health(settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(
@@ -115,7 +115,6 @@ class Agent:
             clean_up=self._clean_up,
             health=self._health,
             say=say,
-            now_ms=self._clock.now_ms,
         )
         self._server = LocalServer(settings.socket, operations.handle, say)
         self._exporter = _exporter(self._board, settings, self._clock, say)
@@ -164,9 +163,8 @@ class Agent:
         """Reports if there is news or a report is due, then waits for more; for the main thread."""
         due_in = self._reporter.pulse()
         s = self._board.glance()
-        # Only what Pacemaker contradicts and what was ordered become news by time alone.
-        is_waiting = s.contradicted_since or s.orders_since
-        longest = _FOLLOW_UP_SECONDS if is_waiting else _LONGEST_WAIT_SECONDS
+        # Only what Pacemaker contradicts becomes news by time alone.
+        longest = _FOLLOW_UP_SECONDS if s.contradicted_since else _LONGEST_WAIT_SECONDS
         self._board.wait(min(due_in, longest))
 
     def shut_down(self) -> None:
@@ -188,6 +186,8 @@ class Agent:
         self._losses.step(s)
         if self._orders.step(s, self._clock.now_ms()):
             self._board.know()
+        if s.orders:
+            return self._settings.claim_seconds
         is_calm = not owed and self._board.cadence_seconds >= self._settings.calm_seconds
         return _CALM_FOLLOW_UP_SECONDS if is_calm else _FOLLOW_UP_SECONDS
 
@@ -200,10 +200,6 @@ def _make(*folders: str) -> None:
 
 def _source(who: Identity) -> str:
     return source_for(who.partition, who.region, who.account, who.instance_id)
-
-
-def _ask_pacemaker(command: list[str], arguments: list[str]) -> str:
-    return crm_resource([*command, *arguments])
 
 
 def _located(settings: Settings, identity: Identity) -> Settings:

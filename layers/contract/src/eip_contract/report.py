@@ -31,7 +31,7 @@ CAUSES = (
 PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
 QUORUM_MODES = ("unknown", "two_node", "majority", "device")
 RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
-ORDER_STATES = ("seen", "moving", "done", "failed")
+ORDER_STATES = ("seen", "moving", "failed")
 
 MAX_NODES = 16
 MAX_PUBLIC_IPS = 16
@@ -110,7 +110,7 @@ class Pacemaker:
 
 @dataclass(frozen=True)
 class OrderProgress:
-    """The operator's order that this node last saw, and what became of it here."""
+    """An operator's order to this node, and how far it has come here."""
 
     id: str
     state: str

@@ -73,7 +73,7 @@ ANSWERS = "an"
 ORDER_ID = "id"
 ORDER_TARGET = "to"
 ORDER_UNTIL = "u"
-ORDER_CANCELLED = "x"
+ORDER_FORCE = "f"
 
 SETTLED, MOVING = "settled", "moving"
 LATE_MS = 5_000
@@ -92,7 +92,7 @@ class AddressStatus:
     order_id: str | None
     order_target: str | None
     order_until_ms: int
-    order_cancelled: bool = False
+    order_force: bool = False
     private_ip_index: int = 0
     allocation_id: str = ""
 
@@ -302,7 +302,7 @@ def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
         order_id=_text_or_none(order.get(ORDER_ID)),
         order_target=_text_or_none(order.get(ORDER_TARGET)),
         order_until_ms=_number(order.get(ORDER_UNTIL, 0)),
-        order_cancelled=bool(order.get(ORDER_CANCELLED, False)),
+        order_force=bool(order.get(ORDER_FORCE, False)),
         private_ip_index=_number(raw.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_text(raw.get(ALLOCATION, "")),
         answers={

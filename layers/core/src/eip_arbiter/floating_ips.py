@@ -26,6 +26,10 @@ class FloatingIps(Protocol):
         """
         ...
 
+    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+        """The code with which EC2 would refuse `associate`, or None."""
+        ...
+
     def disassociate(self, association_id: str) -> None:
         """Removes this association only; one that is gone already is no error."""
         ...

@@ -30,10 +30,6 @@ _OVERTAKEN = Verdict("refused", "another operation took this start's place")
 """A stop came in meanwhile, or another start: its word is the last one."""
 
 
-def _wall_clock_ms() -> int:
-    return int(time.time() * 1000)
-
-
 class Operations:
     """Answers requests; each runs in a thread of its own."""
 
@@ -47,10 +43,9 @@ class Operations:
         clean_up: CleanUp,
         health: Health,
         say: Callable[..., None],
-        now_ms: Callable[[], int] = _wall_clock_ms,
     ) -> None:
         self._board, self._settings, self._say = board, settings, say
-        self._health, self._now_ms = health, now_ms
+        self._health = health
         self._reporter, self._publisher, self._clean_up = reporter, publisher, clean_up
 
     def handle(self, request: Mapping[str, Any], alive: Alive) -> Mapping[str, Any]:
@@ -160,9 +155,6 @@ class Operations:
     def _stop(self, resource: str) -> Mapping[str, Any]:
         self._board.words.drop_note("released", resource)
         self._board.set_word(resource, Word("stopped", time.monotonic()))
-        # It may be an order that stops it, whose ban on this node is taken back by who knows of it:
-        # a calm node would read of it later than it may be over, and its target be dead.
-        self._board.status_wake.set()
         self._reporter.flush(_RELEASE_SECONDS)
         return {"outcome": "released"}
 
@@ -206,7 +198,7 @@ class Operations:
 
     def _judge(self, s: Sight, resource: str) -> Verdict:
         lag = self._settings.metadata_lag_seconds
-        return monitor_verdict(s, resource, self._now_ms(), lag)
+        return monitor_verdict(s, resource, lag)
 
     def _judge_anew(self, resource: str) -> Verdict:
         """The verdict once the table was read again; what it said before does not count here.

@@ -12,7 +12,7 @@ from eip_contract.state_item import SETTLED
 
 from eip_agent.conclude.presence import has_arrived, has_stayed
 from eip_agent.conclude.verdicts import Verdict
-from eip_agent.conclude.view import holder_runs_it, makes_room
+from eip_agent.conclude.view import holder_runs_it
 from eip_agent.remember.sight import NEVER, Sight
 
 if TYPE_CHECKING:
@@ -41,20 +41,12 @@ def start_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
     # Without its address, nothing would tell this copy of a newer grant.
     if answer.verdict == YOURS and s.now - s.status_at < JUST_READ_SECONDS:
         return Verdict("granted", text, address.term, "", table_id)
-    why = "" if answer.verdict == NO else _holds_pacemaker_up(s, resource, address)
-    return Verdict("refused" if why or answer.verdict == NO else "waiting", text + why)
-
-
-def _holds_pacemaker_up(s: Sight, resource: str, address: AddressStatus) -> str:
-    """Why a start must not wait for its answer: Pacemaker does nothing else until it has ended."""
-    if address.holder in (None, s.instance_id):
-        return ""
-    if makes_room(s, address):
-        return "; an order sends it there, and Pacemaker cannot follow before this start ends"
-    # The nodes have joined again, and the holder may have no way to AWS to say so.
-    if s.pacemaker_at > s.words[resource].at and holder_runs_it(s, resource, address):
-        return "; it runs there"
-    return ""
+    # The nodes have joined again, and the holder may have no way to AWS to say so. Pacemaker does
+    # nothing else until this start has ended.
+    is_joined = s.pacemaker_at > s.words[resource].at and holder_runs_it(s, resource, address)
+    if is_joined and answer.verdict != NO:
+        return Verdict("refused", f"{text}; it runs there")
+    return Verdict("refused" if answer.verdict == NO else "waiting", text)
 
 
 def _is_here(s: Sight, resource: str, address: AddressStatus, lag_seconds: float) -> str:

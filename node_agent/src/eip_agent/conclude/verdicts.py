@@ -17,7 +17,6 @@ from eip_agent.conclude.presence import (
     is_absent,
 )
 from eip_agent.conclude.view import (
-    ORDER_PATIENCE_SECONDS,
     SETTLED_STATES,
     SETTLING_SECONDS,
     holder_runs_it,
@@ -49,7 +48,7 @@ class Verdict:
     unread: bool = False
 
 
-def monitor_verdict(s: Sight, resource: str, now_epoch_ms: int, lag_seconds: float) -> Verdict:
+def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
     """Whether a resource that was started here still has its address.
 
     `lost` needs positive evidence from after the grant: another holder by a grant that outlived
@@ -64,13 +63,6 @@ def monitor_verdict(s: Sight, resource: str, now_epoch_ms: int, lag_seconds: flo
             if readable:
                 return _as_holder(s, resource, address)
         elif _is_outlived(s, resource, address):
-            if _comes_here_by_order(s, address):
-                text = f"an operator's order moves {address.public_ip} here"
-                return Verdict("unknown", text, word.term)
-            ordered = address.order_target == address.holder
-            if ordered and address.order_until_ms > now_epoch_ms:
-                text = f"an operator's order moves {address.public_ip} to {s.holder_name(address)}"
-                return Verdict("holds", f"{text}; Pacemaker is asked to follow", word.term)
             return Verdict("lost", s.sentence(address, Answer(OPEN)), address.term)
     if is_absent(s, resource, word.associated_at + lag_seconds):
         text = f"the metadata service says that {word.public_ip} is not on this instance"
@@ -108,26 +100,13 @@ def _is_outlived(s: Sight, resource: str, address: AddressStatus) -> bool:
     return address.phase == SETTLED and s.instance_id in s.status.last_reports
 
 
-def _comes_here_by_order(s: Sight, address: AddressStatus) -> bool:
-    """Whether an order that sends the address here has just come: it makes this copy the right one.
-
-    One that was not carried out soon may not be at all, or was and was overtaken.
-    """
-    since = s.orders_since.get(address.order_id or "", s.now)
-    return address.order_target == s.instance_id and s.now - since < ORDER_PATIENCE_SECONDS
-
-
 def taken_away(s: Sight, resource: str) -> bool:
-    """Whether a copy that was started here by a grant lost it to a later one.
-
-    An order's target is let be: Pacemaker is asked to follow it, which stops this copy.
-    """
+    """Whether a copy that was started here by a grant lost it to a later one."""
     word, address = s.words.get(resource), s.address(resource)
     if word is None or word.state != "started" or word.term is None or address is None:
         return False
     later = _is_outlived(s, resource, address) and s.status_at > word.at
-    spared = None, s.instance_id, address.order_target
-    return later and address.holder not in spared and not _comes_here_by_order(s, address)
+    return later and address.holder not in (None, s.instance_id)
 
 
 def runs_twice(s: Sight, resource: str) -> bool:

@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 SETTLING_SECONDS = 15.0
 """For so long Pacemaker's view may contradict the resource agent's last word."""
 
-ORDER_PATIENCE_SECONDS = 10.0
-"""For so long a copy that runs here makes room for a failover order that sends its address away."""
 
 URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
 """How long a claim is repeated at the claim's cadence, and at the alert one: then it is no news."""
@@ -91,27 +89,13 @@ def awaiting(s: Sight, states: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _held(s: Sight, resource: str) -> bool:
-    """Whether the address is ours, on its way to another node by order, or also served there."""
+    """Whether the address is ours, or also served at its holder."""
     address = s.address(resource)
     if address is None or address.holder is None:
         return False
-    if address.holder == s.instance_id or makes_room(s, address):
+    if address.holder == s.instance_id:
         return True
     return resource not in s.words and runs_there_as_well(s, resource, address)
-
-
-def makes_room(s: Sight, address: AddressStatus) -> bool:
-    """Whether an order takes the address away, and Pacemaker may well follow.
-
-    Not for long, and not where the target is lost: if Pacemaker does not follow, this copy is the
-    only one, and its claim is the only evidence on which the address can come back.
-    """
-    if address.holder != address.order_target:
-        return False
-    target = s.holder_name(address)
-    since = s.orders_since.get(address.order_id or "", s.now)
-    in_sight = target in s.pacemaker.members and target not in lost_peers(s)
-    return in_sight and s.now - since < ORDER_PATIENCE_SECONDS
 
 
 def runs_there_as_well(s: Sight, resource: str, address: AddressStatus) -> bool:

@@ -15,7 +15,7 @@ Run = Callable[[list[str]], str]
 """Runs `crm_resource` with these arguments; returns what went wrong, empty when nothing did."""
 
 
-def crm_resource(command: Sequence[str]) -> str:
-    """Runs `crm_resource`; returns its complaint in one line, empty when it succeeded."""
-    done = ended(command, COMMAND_SECONDS)
+def ask(command: Sequence[str], arguments: Sequence[str]) -> str:
+    """Runs one of Pacemaker's tools; returns its complaint in one line, empty when it succeeded."""
+    done = ended([*command, *arguments], COMMAND_SECONDS)
     return "" if done.status == 0 else done.trouble(done.said)

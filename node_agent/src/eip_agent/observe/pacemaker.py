@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from eip_contract.fields import NAME
 
-from eip_agent.observe.roles import OPERATION, UNDER_WAY, is_true, state_on, ways_in
+from eip_agent.observe.roles import OPERATION, UNDER_WAY, base_name, is_true, state_on, ways_in
 from eip_agent.remember.sight import PacemakerView
 
 RC_DISCONNECTED = 102
@@ -158,6 +158,8 @@ def _with_resources(
     running_on: dict[str, frozenset[str]] = {}
     tops: dict[str, str] = {}
     incomplete: dict[str, str] = {}
+    bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{node_name}']")}
+    banned: dict[str, frozenset[str]] = {}
     for name in watched:
         ways = []
         for top in root.iterfind("resources/*"):
@@ -165,11 +167,17 @@ def _with_resources(
             ways += found
             if found:
                 tops[name] = top.get("id", name)
+                banned[tops[name]] = frozenset(map(base_name, top.iter())) & bans
         by_node = {node: state_on(node, ways, root) for node in view.node_ids}
         roles[name] = by_node.get(node_name, "stopped")
         if roles[name] in _LATER:
             roles[name], incomplete[name] = "starting", _LATER[roles[name]]
         running_on[name] = frozenset(node for node, role in by_node.items() if role == "started")
     return dataclasses.replace(
-        view, roles=roles, running_on=running_on, tops=tops, incomplete=incomplete
+        view,
+        roles=roles,
+        running_on=running_on,
+        tops=tops,
+        incomplete=incomplete,
+        banned_here=banned,
     )

@@ -70,19 +70,16 @@ class State:
                     holder=status.node_names.get(holder, holder) if status else holder,
                     term=address.term,
                 )
-        addresses = () if status is None else status.addresses.values()
-        orders = {address.order_id for address in addresses if address.order_id}
-        orders_since = {order: s.orders_since.get(order, began) for order in sorted(orders)}
-        is_ordered = not orders <= s.orders_since.keys()
         self._board.know(
             status=status,
             status_at=began,
             advanced_at=advanced,
-            orders_since=orders_since,
             unregistered_since=self._unregistered_since(s, reports, began),
         )
-        if is_ordered or s.owed:
-            # An order may be over before anybody looks by himself, and Pacemaker moved for good.
+        is_news = self._board.glance().orders.keys() != s.orders.keys()
+        if is_news:
+            self._board.observer_wake.set()
+        if is_news or s.owed:
             self._board.order_wake.set()
         self._renew_words()
 

@@ -95,13 +95,9 @@ class Watchers:
         s = self._board.sight()
         self._tell_membership(before.pacemaker, s.pacemaker)
         self._board.outlook_wake.set()
-        ran = [name for name, role in before.last_roles.items() if role == "started"]
-        if any(s.last_roles.get(name) == "stopped" for name in ran):
-            # By an order, maybe: once that is over, nobody tells whom its move has banned.
-            self._board.status_wake.set()
         if _starting(s):
             return _STARTING_SECONDS
-        troubled = seen.state not in ("online", "standby") or lost_peers(s)
+        troubled = seen.state not in ("online", "standby") or lost_peers(s) or s.orders
         return _TROUBLED_SECONDS if troubled else self._settings.calm_seconds
 
     def _note_reading(self, seen: PacemakerView, *, gone: bool) -> None:
@@ -140,14 +136,12 @@ class Watchers:
             for name, since in incomplete_since.items()
             if began - since > SETTLING_SECONDS
         }
-        here = {name: began for name, role in seen.roles.items() if role == "started"}
         return {
             # What Pacemaker has yet to look at is as it was.
             "last_roles": {
                 name: before.last_roles.get(name, role) if role == "unknown" else role
                 for name, role in {**seen.roles, **for_good}.items()
             },
-            "ran_here_at": {**before.ran_here_at, **here},
             "incomplete_since": incomplete_since,
             "ever_seen": before.ever_seen | set(seen.members),
             "contradicted_since": {
@@ -217,7 +211,7 @@ class Watchers:
         if _starting(self._board.sight()):
             return _STATUS_STARTING_SECONDS
         # What an order had Pacemaker do is taken back once it is over.
-        ordered = self._board.glance().orders_since
+        ordered = self._board.glance().orders
         calm = not ordered and self._board.cadence_seconds >= self._settings.calm_seconds
         return self._settings.status_seconds if calm else self._settings.alert_seconds
 

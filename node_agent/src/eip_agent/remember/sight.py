@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from eip_contract.fields import NAME
+
 if TYPE_CHECKING:
     from eip_contract.answer import Answer
     from eip_contract.state_item import AddressStatus, ClusterStatus
@@ -27,6 +29,7 @@ class PacemakerView:
     `incomplete` names those of which a part runs here and no other part starts, and what such a
     resource is once it has stayed so: `started` or `stopped`. Until then it is `starting`.
     `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
+    `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     """
 
     state: str = "unknown"
@@ -46,6 +49,7 @@ class PacemakerView:
     failing: tuple[str, ...] = ()
     incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
     under_way: bool = False
+    banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -103,12 +107,9 @@ class Sight:
     None while it is not known what Corosync's links reach, `corosync_gone` only while Corosync
     positively does not answer here, `links_unread` while the last question about its links brought
     nothing or takes long. `last_roles` are
-    those of the last settled view, `ran_here_at` tells when the last settled view that showed a
-    resource started here began, `contradicted_since` tells since when Pacemaker has shown a
+    those of the last settled view, `contradicted_since` tells since when Pacemaker has shown a
     resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
-    `orders_since` tells for each order that stands
-    when it was first read here; `owed` are resources with a refused start that Pacemaker is yet to
-    forget.
+    `owed` are resources with a refused start that Pacemaker is yet to forget.
     `advanced_at` tells for each instance when its last report was seen to advance, `absent`
     for each resource when the metadata service first and last said, in one row of reads, that its
     address is not here, `arrivals` for each one that starts when the metadata service last said so
@@ -133,7 +134,6 @@ class Sight:
     links_unread: bool = False
     ever_seen: frozenset[str] = frozenset()
     last_roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    ran_here_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     words: Mapping[str, Word] = dataclasses.field(default_factory=dict)
@@ -142,7 +142,6 @@ class Sight:
     unregistered_since: float | None = None
     advanced_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     public_ips: tuple[str, ...] | None = None
-    orders_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     absent: Mapping[str, tuple[float, float]] = dataclasses.field(default_factory=dict)
     arrivals: Mapping[str, tuple[float, float]] = dataclasses.field(default_factory=dict)
     owed: frozenset[str] = frozenset()
@@ -153,6 +152,13 @@ class Sight:
     def address(self, resource: str) -> AddressStatus | None:
         """What the control plane last said of a resource's address."""
         return None if self.status is None else self.status.addresses.get(resource)
+
+    @property
+    def orders(self) -> dict[str, AddressStatus]:
+        """By resource, the addresses that an operator's order sends to this node."""
+        addresses = self.status.addresses.values() if self.status else ()
+        mine = (each for each in addresses if each.order_target == self.instance_id)
+        return {each.resource: each for each in mine if NAME.match(each.order_id or "")}
 
     def answer(self, resource: str) -> Answer | None:
         """The arbiter's answer to the last start here, as read since the resource agent's word."""

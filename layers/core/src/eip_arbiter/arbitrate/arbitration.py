@@ -22,13 +22,12 @@ from eip_arbiter.arbitrate.settling import Settler
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Order, Phase, Snapshot
-from eip_arbiter.decision.transition import apply, ordered
+from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Phase, Snapshot
+from eip_arbiter.decision.transition import apply
 from eip_arbiter.floating_ips import FloatingIps
 from eip_arbiter.ports import (
     Committed,
     Inventory,
-    LostRace,
     MoveFailedError,
     Recorded,
     StaleReport,
@@ -180,23 +179,6 @@ class Arbiter:
         if snapshot is not None:
             self.on_snapshot(snapshot)
 
-    def on_order(
-        self, snapshot: Snapshot, resource: str, order: Order, sentence: str
-    ) -> Committed | LostRace:
-        """Accepts an operator's order and carries it out; `sentence` is its line of history.
-
-        Raises:
-            StoreUnansweredError: it may or may not have been accepted.
-        """
-        address = ordered(snapshot.addresses[resource], order)
-        line = narrating.line(
-            snapshot, address, kind="note", at_ms=order.issued_at_ms, sentence=sentence
-        )
-        outcome = self.store.commit(snapshot, address, (), line)
-        if isinstance(outcome, Committed):
-            return Committed(self.follow(outcome.snapshot))
-        return outcome
-
     def follow(self, snapshot: Snapshot) -> Snapshot:
         """Decides after an operator's write, which stands whatever becomes of what follows it."""
         try:
@@ -257,9 +239,10 @@ class Arbiter:
                     )
                 )
             return snapshot
-        return self._commit(snapshot, address, decision)
+        return self.commit(snapshot, address, decision)
 
-    def _commit(self, snapshot: Snapshot, address: Address, change: Change) -> Snapshot:
+    def commit(self, snapshot: Snapshot, address: Address, change: Change) -> Snapshot:
+        """Writes a change and carries it out; gives the same snapshot where a race was lost."""
         now = self.clock()
         after = apply(address, change, self.policy, now)
         line, is_quiet = None, isinstance(change, Note) and change.quiet

@@ -12,7 +12,6 @@ from eip_arbiter.decision.snapshot import (
     ELASTIC_IP,
     Address,
     Order,
-    OrderKind,
     Phase,
     id_mark,
 )
@@ -97,12 +96,6 @@ def from_order(order: Order) -> dict[str, Any]:
         "f": order.force,
         "at": order.issued_at_ms,
     }
-    if order.kind is not OrderKind.FAILOVER:
-        raw["k"] = order.kind.value
-    if order.holder:
-        raw["h"] = order.holder
-    if order.cancelled:
-        raw[key.ORDER_CANCELLED] = True
     return raw
 
 
@@ -115,7 +108,4 @@ def _to_order(raw: Mapping[str, Any] | None) -> Order | None:
         force=raw["f"],
         issued_at_ms=raw["at"],
         until_ms=raw[key.ORDER_UNTIL],
-        kind=OrderKind(raw.get("k", OrderKind.FAILOVER.value)),
-        holder=raw.get("h", ""),
-        cancelled=raw.get(key.ORDER_CANCELLED, False),
     )

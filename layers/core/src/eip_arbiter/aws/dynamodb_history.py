@@ -30,6 +30,7 @@ class DynamoDbHistory:
             },
             ScanIndexForward=False,
             Limit=limit,
+            ConsistentRead=True,  # an order's end is looked for right after it was written
         )
         lines = []
         for item in answer["Items"]:

@@ -28,14 +28,6 @@ class Kind(FloatingIps, Protocol):
         """Whether an address or association with this id is of this kind."""
         ...
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
-        """The code with which EC2 would refuse `associate`, or None.
-
-        Raises:
-            MoveFailedError: EC2 did not answer.
-        """
-        ...
-
     def calls(self, allocation_id: str) -> int:
         """How many calls of EC2 a dry run of this address takes."""
         ...

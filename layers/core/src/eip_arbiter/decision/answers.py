@@ -82,6 +82,8 @@ class _Asker:
         """The reason of its answer; None where the grant says it all, or it does not ask."""
         if self.node is self.case.holder:
             found = self._as_holder()
+        elif self.case.order_to(self.node):
+            found = self._without_place()
         else:
             found = self._barred() or self._against_holder(is_split_brain)
         return found or (reasons.FREE if self._is_banned else None)
@@ -91,7 +93,7 @@ class _Asker:
         case, address = self.case, self.case.address
         if address.phase is Phase.SETTLED:
             return None
-        is_denied = _is_denied(case) and address.interface_id != self.node.interface_id
+        is_denied = address.is_denied and address.interface_id != self.node.interface_id
         wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING
         if is_denied and wants_it and _another_could_serve(case):
             return reasons.DENIED
@@ -101,19 +103,23 @@ class _Asker:
 
     def _barred(self) -> str | None:
         """What keeps the address from this node, whatever the holder does."""
-        case, order = self.case, self.case.address.order
-        if self.state.claim is None or (order and order.target == self.node.instance_id):
+        case = self.case
+        if self.state.claim is None:
             return None
         if self.node.nofailover:
             return reasons.TAG
         if case.now_ms < case.snapshot.paused_until_ms and not case.leads_group(self.node):
             return reasons.PAUSED
-        lacks = self.node.lacks(case.address.private_ip_index)
         if not self._is_banned:
-            return reasons.PLACE if lacks and self.state.for_ms >= LOOKUP_MS else None
-        was = self.before.reason
+            return self._without_place()
+        was, lacks = self.before.reason, self.node.lacks(case.address.private_ip_index)
         stands = was == reasons.DENIED or (was == reasons.PLACE and lacks)
         return was if stands and not self._may_try_again() else None
+
+    def _without_place(self) -> str | None:
+        waits = self.state.claim is not None and not self._is_banned
+        lacks = self.node.lacks(self.case.address.private_ip_index)
+        return reasons.PLACE if waits and lacks and self.state.for_ms >= LOOKUP_MS else None
 
     def _may_try_again(self) -> bool:
         case = self.case
@@ -121,7 +127,7 @@ class _Asker:
         if not self._holder_serves() or not (case.holder and case.claims(case.holder)):
             return waited_ms >= TRY_AGAIN_MS
         # Where EC2 refuses every node, the service would go round for ever.
-        return waited_ms >= TRY_AGAIN_SERVED_MS and not _is_denied(case)
+        return waited_ms >= TRY_AGAIN_SERVED_MS and not case.address.is_denied
 
     def _against_holder(self, is_split_brain: bool) -> str | None:
         """What the holder's own claim means for this node."""
@@ -162,11 +168,6 @@ class _Asker:
         return self.report.said_at_ms - max(since_ms, case.address.changed_at_ms) < allowed_ms
 
 
-def _is_denied(case: Case) -> bool:
-    """Whether EC2 said no to the move under way."""
-    return case.address.phase is Phase.MOVING and case.address.denied_term == case.address.term
-
-
 def _another_could_serve(case: Case) -> bool:
     """Whether Pacemaker could start it on a node that would get it, as far as EC2 has said."""
     address = case.address
@@ -174,7 +175,7 @@ def _another_could_serve(case: Case) -> bool:
     def could(node: Node) -> bool:
         state = node.report.resources.get(address.resource) if node.report else None
         before = address.answers.get(node.instance_id)
-        if state is None or case.unable(node) or node.lacks(address.private_ip_index):
+        if state is None or case.unable(node):
             return False
         # A ban for a refused start is ours, and ends with the holder's claim.
         may_run = state.could_run is not False or state.claim is not None

@@ -9,10 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from eip_contract.answer import NO
+
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.policy import PROMISE_SLACK_MS, Policy
-from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
 
 REAL_QUORUM = ("majority", "device")
 """Where quorum means that no other side has it; in `two_node` both halves have it."""
@@ -71,24 +73,60 @@ class Case:
         """The claimant, if the address's group has begun to move there."""
         return self.claimant if self.claimant and self.leads_group(self.claimant) else None
 
-    def leads_group(self, node: Node) -> bool:
-        """Whether the last grant in the address's group went to this node, which still wants it.
+    @cached_property
+    def group(self) -> tuple[Address, ...]:
+        """The address and the others of its Pacemaker group.
 
         The holder says what the group is: a claimant could name one to take another's address.
         """
         states = self.holder.report.resources if self.holder and self.holder.report else {}
         own = states.get(self.address.resource)
         if own is None or not own.group:
-            return False
+            return (self.address,)
         addresses = self.snapshot.addresses
-        group = [addresses[r] for r in states if r in addresses and states[r].group == own.group]
-        last = max(self.address, *group, key=lambda address: address.changed_at_ms)
-        ordered = last.order and last.order.target == node.instance_id and not last.order.cancelled
-        return last.holder == node.instance_id and (ordered or claims.is_claim(node, last.resource))
+        return tuple(
+            addresses[r] for r in states if r in addresses and states[r].group == own.group
+        )
+
+    def of(self, address: Address) -> Case:
+        """The same instant for another address."""
+        return replace(self, address=address)
+
+    @cached_property
+    def ordered(self) -> Address:
+        """Where the group's order is written; this address while there is none."""
+        return next((address for address in self.group if address.order), self.address)
+
+    def order_to(self, node: Node) -> Order | None:
+        """The order that prefers this node, if one stands."""
+        order = self.ordered.order
+        return order if order and order.target == node.instance_id else None
+
+    @cached_property
+    def preferred(self) -> Node | None:
+        """An order's target, once it claims the address.
+
+        Not by a start that was refused already: that one fails, whatever is granted now.
+        """
+        order = self.ordered.order
+        node = self.snapshot.nodes.get(order.target) if order else None
+        if order is None or node is None or node.report is None or node is self.holder:
+            return None
+        answer = self.address.answers.get(node.instance_id)
+        if (answer and answer.verdict == NO) or node.lacks(self.address.private_ip_index):
+            return None
+        is_new = node.report.said_at_ms > max(order.issued_at_ms, self.address.changed_at_ms)
+        return node if is_new and self.claims(node) else None
+
+    def leads_group(self, node: Node) -> bool:
+        """Whether the last grant in the address's group went to this node, which still wants it."""
+        last = max(self.address, *self.group, key=lambda address: address.changed_at_ms)
+        return last.holder == node.instance_id and claims.is_claim(node, last.resource)
 
     def passed_over(self, node: Node) -> str | None:
         """Why the address never goes to this node by itself, or None."""
-        return "is nofailover" if node.nofailover else node.lacks(self.address.private_ip_index)
+        lacks = node.lacks(self.address.private_ip_index)
+        return "is tagged nofailover" if node.nofailover else lacks
 
     def would_lose(self, node: Node) -> str | None:
         """The node's own Elastic IP that EC2 would throw off for the address, or None."""
@@ -119,45 +157,31 @@ class Case:
         """Whether the node claims the address now."""
         return self.is_fresh(node) and claims.is_claim(node, self.address.resource)
 
-    def claims_since_the_grant(self, node: Node) -> bool:
-        """Whether the node claims the address by a word from after the grant in force."""
-        report = node.report
-        said_after = report is not None and report.said_at_ms > self.address.changed_at_ms
-        return said_after and self.claims(node)
-
     @staticmethod
     def instance_goes(node: Node | None) -> str | None:
         """EC2's word that the node's instance goes away, or None."""
         return claims.instance_goes(node)
 
-    def unfit(self, node: Node) -> str | None:
-        """Why an operator should not send the address to this node now, or None."""
-        return self.unable(node) or self._lost(node) or self.barred(node)
-
     def barred(self, node: Node) -> str | None:
-        """Why the address cannot come to this node, or not without harm, or None."""
+        """Why the address must not come to this node, or not without harm, or None."""
         own = self.would_lose(node)
-        lacks = node.lacks(self.address.private_ip_index)
-        return f"would lose its own Elastic IP {own}" if own else lacks
+        return f"would lose its own Elastic IP {own}" if own else self.passed_over(node)
 
     def unable(self, node: Node) -> str | None:
-        """Why this node could not serve with the address, or None."""
+        """Why this node could not take over by itself, or None."""
+        failed = f"failed {self.address.resource}" if self.state_on(node) == "failed" else None
+        return self.out_of_service(node) or self.passed_over(node) or failed
+
+    def out_of_service(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
+        """Why nothing could start on this node, or None; `states` are its Pacemaker's good ones."""
         report = node.report
         if report is None or not self.is_fresh(node):
             return "has not reported lately"
-        if node.nofailover:
-            return "is tagged nofailover"
         if self.instance_goes(node):
             return f"is {self.instance_goes(node)}, says EC2"
-        if report.pacemaker_state != "online":
+        if report.pacemaker_state not in states:
             return f"says that its Pacemaker is {report.pacemaker_state}"
-        if report.failing:
-            return f"is unhealthy ({', '.join(report.failing)})"
-        return f"failed {self.address.resource}" if self.state_on(node) == "failed" else None
-
-    def _lost(self, node: Node) -> str | None:
-        other = claims.lost_by(self.snapshot, node, self.now_ms)
-        return f"has not reported since {other.name} lost sight of it" if other else None
+        return f"is unhealthy ({', '.join(report.failing)})" if report.failing else None
 
     @cached_property
     def holder_gave_up(self) -> str | None:
@@ -258,13 +282,14 @@ class Case:
         gets twice the time, in case only reports were lost.
         """
         if self._both_see_the_cut(claimant) and self.opened_at_ms is not None:
-            return self.policy.answer_ms * (2 if self._lacks_real_quorum(claimant) else 1)
+            return self.policy.answer_ms * (2 if self.lacks_real_quorum(claimant) else 1)
         report = self.holder.report if self.holder else None
         promised_ms = report.next_report_within_ms if report else 0
         return max(self.policy.answer_ms, promised_ms + PROMISE_SLACK_MS)
 
     @staticmethod
-    def _lacks_real_quorum(node: Node) -> bool:
+    def lacks_real_quorum(node: Node) -> bool:
+        """Whether the node has no quorum, in a cluster where only one side can."""
         report = node.report
         return report is not None and report.quorum_mode in REAL_QUORUM and not report.quorate
 
@@ -280,11 +305,6 @@ class Case:
         """Whether the holder claimed after the challenge was opened, and freshly."""
         report = self.holder.report if self.holder and self.claims(self.holder) else None
         return report is not None and report.received_at_ms > (self.opened_at_ms or 0)
-
-    @cached_property
-    def without_order(self) -> Case:
-        """The same case as if no order stood."""
-        return replace(self, address=replace(self.address, order=None))
 
     @cached_property
     def drift_pause_ms(self) -> int:
@@ -308,8 +328,8 @@ class Case:
     @property
     def rested_on(self) -> tuple[ReportSeen, ...]:
         """The reports that must still be the newest when the decision is committed."""
-        nodes = [*([self.holder] if self.holder else []), *self.claimants]
-        return reports_of(self.snapshot, [node.instance_id for node in nodes])
+        nodes = filter(None, (self.holder, *self.claimants, self.preferred))
+        return reports_of(self.snapshot, dict.fromkeys(node.instance_id for node in nodes))
 
     def name(self, instance_id: str | None) -> str:
         """The Pacemaker name of an instance, for sentences."""

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 DRIFT_RULE = "R080"
 """Putting drift right is no move to another node, but one too many is as bad."""
+BY_HAND = "move"
+"""Stands for the rule where an operator moved the address: the only grant without a claim."""
 FRESH_FACTOR = 2
 FRESH_SLACK_MS = 2_000
 PROMISE_SLACK_MS = 1_000
@@ -28,8 +30,7 @@ class Policy:
     settlement until it counts that the holder's metadata service does not show the address.
     `alert_report_ms`: the reports' cadence in an alarm. `start_timeout_ms`: Pacemaker's time-out
     for the resource's start.
-    `brake_moves` in `brake_window_ms`: so many automatic moves put the flap brake on. `follow_ms`:
-    how long an order's target may leave the address unclaimed while Pacemaker starts elsewhere.
+    `brake_moves` in `brake_window_ms`: so many automatic moves put the flap brake on.
     `moves_per_second`: EC2's limit on AssociateAddress, once an account's burst is used up.
     """
 
@@ -43,7 +44,6 @@ class Policy:
     ec2_call_ms: int = 8_000
     brake_moves: int = 3
     brake_window_ms: int = 600_000
-    follow_ms: int = 30_000
     moves_per_second: int = 5
 
     def problems(self) -> list[str]:

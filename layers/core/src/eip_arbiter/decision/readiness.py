@@ -11,7 +11,7 @@ from eip_contract.report import ResourceState
 
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import STAMP_MS
-from eip_arbiter.decision.snapshot import Node, OrderKind, Phase
+from eip_arbiter.decision.snapshot import Node, Phase
 
 IDLE_MS = 120_000
 """Longer than Pacemaker takes to start a resource, or to start it elsewhere."""
@@ -24,17 +24,10 @@ def standbys(case: Case) -> tuple[Node, ...]:
 
 
 def holds(case: Case) -> tuple[str, ...]:
-    """What keeps the address from moving by itself; an operator's order is excepted from it.
-
-    A switchover that stands is none: the rules go on beside it, and may overtake it.
-    """
-    address, found = case.address, []
-    if case.now_ms < case.snapshot.paused_until_ms:
-        who = case.snapshot.paused_by
-        found.append(f"{case.snapshot.cluster_id} is paused" + (f" ({who})" if who else ""))
-    if address.order is not None and address.order.kind is OrderKind.FAILOVER:
-        found.append(f"order {address.order.id} pins it to {case.name(address.order.target)}")
-    return tuple(found)
+    """What keeps the address from moving by itself; an operator's order is excepted from it."""
+    who = case.snapshot.paused_by
+    paused = f"{case.snapshot.cluster_id} is paused" + (f" ({who})" if who else "")
+    return (paused,) if case.now_ms < case.snapshot.paused_until_ms else ()
 
 
 def move_is_stuck(case: Case) -> bool:
@@ -115,7 +108,8 @@ def ailing(case: Case, holder: Node) -> str | None:
     chance = _chance(case, holder)
     if chance is None or chance.could_run is not False or not holder.report:
         return None
-    if holder.report.pacemaker_state != "online":
+    # An order bans the holder on purpose.
+    if holder.report.pacemaker_state != "online" or case.ordered.order:
         return None
     why = chance.why_not or "it does not say why"
     return (
@@ -148,7 +142,7 @@ def unfit(case: Case, node: Node) -> str | None:
 
 def unable(case: Case, node: Node) -> str | None:
     """Why this node could not take the address over, or None."""
-    why = case.unable(node) or node.lacks(case.address.private_ip_index)
+    why = case.unable(node)
     if why is None and _is_lost(case, node):
         why = f"is out of sight of {case.name(case.address.holder)}"
     why = why or left_stopped(case, node)

@@ -1,33 +1,61 @@
-"""The rule table: ordered, first match wins, ids are stable and never used again.
+"""The rule table: who may have an address.
 
-A rule is a function of a `Case` that returns its decision, or None where it does not apply. It asks
-the case questions and writes the sentence a person reads at night; it computes nothing itself.
+Pacemaker decides where a service runs. The arbiter decides only whether the address follows, since
+two halves of a cluster may each decide for themselves, and an address can be in one place only.
+
+A *claim* is a node's report that Pacemaker starts or runs the service there. It counts while it is
+fresh, by the node's own promise of its next report. No rule moves an address without a claim, and
+none leaves it with nobody.
+
+A *grant* makes one node the holder, under a new *term*. It is written before EC2 is called, and
+only if the reports that it rests on are still the newest. The address is then *moving* until EC2
+agrees. A function that stalls or dies cannot settle an old term, and a later report resumes it.
+
+A *challenge* begins when another node claims the address or loses sight of the holder. Then:
+
+- The holder has let go: it says so (R061), or EC2 says that it is gone (R060). The claim wins.
+- The holder claims too. This is a split-brain, and the holder wins (R072), unless the claimant has
+  a real quorum (R071), the rest of the group (R073) or an operator's order (R020).
+- The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker is
+  silent; it has not let go.
+
+An *answer* tells a claimant what came of it: yours, wait or no. The node obeys it. A no fails the
+start, and lasts as long as its reason: see `answers`.
+
+An *order* is a preference among claims. The target's agent has Pacemaker start the service, and the
+claim of that start wins: see `orders`.
+
+Nodes report at three *cadences*, because reports are what costs money. While nobody challenges,
+silence decides nothing, so one in 10 s is enough. A cut is seen from both sides, so a node that
+loses a peer reports each second without being asked, and 3 s of silence mean something. A holder
+that cannot know of its challenge gets the time that it promised instead. The arbiter has no timer
+and runs only when a report comes, so a start that waits reports four times a second.
+
+The table is ordered, and the first match wins. A rule is a function of a `Case` that returns its
+decision, or None where it does not apply. It asks the case questions and writes the sentence that a
+person reads at night; it computes nothing itself. Ids are stable and never used again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from eip_arbiter.decision import orders
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume
-from eip_arbiter.decision.snapshot import Node, OrderKind, Phase
+from eip_arbiter.decision.snapshot import Node, Phase
 
 Rule = Callable[[Case], Decision | None]
 
 
 def r010_paused(case: Case) -> Decision | None:
     """The cluster is paused: only an order goes on, or a move or a group that is on its way."""
-    until_ms, order = case.snapshot.paused_until_ms, case.address.order
+    until_ms = case.snapshot.paused_until_ms
     if case.now_ms >= until_ms or _goes_on(case) or r020_order(case):
         return None
     if case.group_leader:
         return r073_group(case)
     would = first_of(AUTOMATIC, case)
-    wanted = order.target if order and not order.cancelled else None
-    if isinstance(would, Grant) and would.holder == wanted:
-        return None
     left_s = (until_ms - case.now_ms) // 1000
     calm = isinstance(would, Keep) and would.calm
     return Keep(
@@ -36,42 +64,17 @@ def r010_paused(case: Case) -> Decision | None:
 
 
 def r020_order(case: Case) -> Decision | None:
-    """An operator's order stands for this address."""
-    order = case.address.order
+    """An operator's order is over, or its target claims."""
+    order = case.ordered.order
     if order is None:
         return None
-    ended = orders.ended(case, order)
-    if ended:
-        return _end(case, f"order {order.id} ends: {ended}")
-    if order.kind is OrderKind.SWITCHOVER:
-        return None  # Pacemaker moves the resource; release and claim move the address.
-    target = case.snapshot.nodes[order.target]
-    if case.address.holder == order.target:
-        pinned = f"order {order.id} pins it until {target.name} claims it"
-        if order.cancelled:
-            pinned = f"order {order.id} is cancelled, and ends once another node claims it"
-        keep = Keep("R020", f"{target.name} keeps {_it(case)}: {pinned}")
-        return None if case.is_moving else keep
+    if ended := orders.ended(case, order):
+        note = Note("R020", f"order {order.id} ends: {ended}", (), case.address.answers, None)
+        return note if case.address.order is order else None
     # Two calls at once could land in either order.
-    if case.is_moving_in_time or (not order.force and case.unfit(target)):
+    if case.preferred is None or case.is_moving_in_time:
         return None
-    why = f"an operator ordered it (order {order.id})"
-    return Grant("R020", _to(case, target, why), rested_on=(), holder=order.target)
-
-
-def _end(case: Case, sentence: str) -> Decision | None:
-    """The end of an order, and in the same step where the address goes without it.
-
-    In between, the copy that runs elsewhere would be told that it lost its address. So an order
-    whose end would move it stands as long as the cluster is paused, or the call of a move that is
-    under way may still land.
-    """
-    would = first_of(AUTOMATIC, case.without_order)
-    if isinstance(would, Grant):
-        if case.now_ms < case.snapshot.paused_until_ms or case.is_moving_in_time:
-            return None
-        return replace(would, sentence=f"{sentence}; {would.sentence}", ends_order=True)
-    return Note("R020", sentence, case.rested_on, case.address.answers, order=None)
+    return _grant(case, "R020", case.preferred, f"an operator ordered it (order {order.id})")
 
 
 def r030_moving(case: Case) -> Decision | None:
@@ -103,13 +106,11 @@ def _goes_on(case: Case) -> bool:
     """Whether a move is under way that is to be finished.
 
     One that could not be made in time must not bind the address to its node for ever: where the
-    rules would by now give it to another one, and no order wants it there, that one gets it.
+    rules would by now give it to another one, that one gets it.
     """
     address = case.address
     if not case.is_moving or case.now_ms < address.deadline_ms:
         return case.is_moving
-    if address.order and address.order.target == address.holder:
-        return True
     would = first_of(AUTOMATIC, case)
     return not isinstance(would, Grant) or would.holder == address.holder
 

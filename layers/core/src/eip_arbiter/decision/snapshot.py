@@ -149,21 +149,12 @@ class Node:
         return "" if index is None or self.lacks(index) else self.private_ips[index]
 
 
-class OrderKind(Enum):
-    """`FAILOVER` moves the address at once and Pacemaker follows; `SWITCHOVER` asks Pacemaker."""
-
-    FAILOVER = "failover"
-    SWITCHOVER = "switchover"
-
-
 @dataclass(frozen=True, slots=True)
 class Order:
-    """An operator's order about one address; it stands until the target claims, or it ends.
+    """An operator's preference for one node, for an address and the rest of its group.
 
-    By a failover the address goes to `target` at once. By a switchover the target's agent has
-    Pacemaker move the resource, and the address follows by the usual release and claim. `holder`
-    is who held the address when it was ordered, "" if nobody did. One that is `cancelled` moves
-    nothing any more, and ends by the step that says where the address goes without it.
+    The target's agent has Pacemaker start the service there, and while the order stands the
+    target's claim wins. With `force` the agent first lifts the target's failures, bans and standby.
     """
 
     id: str
@@ -171,19 +162,11 @@ class Order:
     force: bool
     issued_at_ms: int
     until_ms: int
-    kind: OrderKind = OrderKind.FAILOVER
-    holder: str = ""
-    cancelled: bool = False
 
     @property
     def mark(self) -> str:
-        """What is remembered of it: short, since the state has to stay small.
-
-        A switchover names its holder, a failover does not: there it is no part of what was asked.
-        """
-        holder = self.holder if self.kind is OrderKind.SWITCHOVER else ""
-        asked = f"{self.kind.value} {self.target} {holder} {self.force}"
-        return id_mark(self.id) + _digest(asked)[:6]
+        """What is remembered of it: short, since the state has to stay small."""
+        return id_mark(self.id) + _digest(f"{self.target} {self.force}")[:6]
 
 
 ID_MARK_LENGTH = 10
@@ -237,6 +220,11 @@ class Address:
     turn_ms: int = 0
     goes_first: bool = False
     kind: str = ELASTIC_IP
+
+    @property
+    def is_denied(self) -> bool:
+        """Whether EC2 said no to the move under way."""
+        return self.phase is Phase.MOVING and self.denied_term == self.term
 
     @property
     def rival(self) -> str | None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from eip_contract.answer import DENIED, PLACE
 
 from eip_arbiter.decision.outcome import Change, Grant, Note, Resume
-from eip_arbiter.decision.policy import DRIFT_RULE, Policy
+from eip_arbiter.decision.policy import BY_HAND, DRIFT_RULE, Policy
 from eip_arbiter.decision.snapshot import Address, Order, Phase
 
 REMEMBERED_ORDERS = 5
@@ -34,7 +34,7 @@ def apply(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         raise InvariantViolatedError(f"I1: term {address.term} -> {after.term} by {change.rule}")
     if after.holder != address.holder and not granted:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
-    if granted and not change.rested_on and change.rule != "R020":
+    if granted and not change.rested_on and change.rule != BY_HAND:
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
     return after
 
@@ -42,8 +42,6 @@ def apply(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
 def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
     if isinstance(change, Note):
         return replace(ordered(address, change.order), answers=change.answers)
-    if isinstance(change, Grant) and change.ends_order:
-        address = ordered(address, None)
     deadline_ms = now_ms + policy.move_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms)
@@ -58,7 +56,7 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         # What EC2 thinks of a node is as true under the next grant.
         answers={i: a for i, a in address.answers.items() if a.reason in (DENIED, PLACE)},
     )
-    by_order = address.order is not None and address.order.target == change.holder
+    by_order = change.rule in ("R020", BY_HAND)
     repeated = address.holder == change.holder and change.rule != DRIFT_RULE
     if address.holder is None or repeated or by_order:
         return granted  # The flap brake counts what was nobody's will.

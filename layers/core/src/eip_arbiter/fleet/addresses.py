@@ -15,7 +15,6 @@ from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Node, Phase
 from eip_arbiter.fleet.checks import (
     apart_since_ms,
-    follows,
     listed,
     nodes_where,
     of_copies,
@@ -116,10 +115,7 @@ def _held(case: Case, holder: Node, running: list[str]) -> Condition:
         return Condition("critical", f"{holder.name} is silent", spoke_ms)
     if running and running != [holder.name]:
         apart = f"{running[0]} runs {resource}, {holder.name} has the address"
-        since_ms = apart_since_ms(case, running)
-        if case.address.order is not None:
-            return Condition("warning", f"{apart}{follows(case.address)}", since_ms)
-        return Condition("critical", apart, since_ms)
+        return Condition("critical", apart, apart_since_ms(case, running))
     if not case.claims(holder):
         says = f"{holder.name} {unclaimed(case, holder)}"
     elif not running:

@@ -111,7 +111,7 @@ def _held(case: Case, holder: Node) -> tuple[bool, str]:
         return False, f"{holds} and is silent"
     if running and holder.name not in running:
         apart = f"{listed(running)} runs {address.resource}, but {holds}"
-        return False, f"{apart}{_for(case, apart_since_ms(case, running))}{follows(address)}"
+        return False, f"{apart}{_for(case, apart_since_ms(case, running))}"
     if not case.claims(holder):
         return False, f"{holds}, but {unclaimed(case, holder)}{since}"
     if case.state_on(holder) == "starting":
@@ -119,13 +119,6 @@ def _held(case: Case, holder: Node) -> tuple[bool, str]:
         return readiness.idle(case) is None, starts
     ailing = readiness.ailing(case, holder)
     return ailing is None, ailing or f"{holds} under term {address.term} and runs it"
-
-
-def follows(address: Address) -> str:
-    """What an order has come next where service and address are apart, "" without one."""
-    if address.order is None:
-        return ""
-    return ": the address goes back" if address.order.cancelled else ": Pacemaker is to follow"
 
 
 def unclaimed(case: Case, holder: Node) -> str:

@@ -92,8 +92,7 @@ def _told_else(case: Case) -> set[str | None]:
 
 def _order(case: Case, order: Order) -> str:
     ends, to = until(order.until_ms, case.now_ms), case.name(order.target)
-    what = f"order {order.id}, a {order.kind.value} of {named(case.address)} to {to}"
-    return f"{what}, {'is being cancelled' if order.cancelled else f'stands until {ends}'}"
+    return f"order {order.id} sends {named(case.address)} to {to}, and stands until {ends}"
 
 
 def _pause(snapshot: Snapshot, now_ms: int) -> str:

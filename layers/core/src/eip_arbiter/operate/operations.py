@@ -23,15 +23,14 @@ from eip_arbiter.decision.snapshot import (
     HistoryEntry,
     Node,
     Order,
-    OrderKind,
     Snapshot,
 )
 from eip_arbiter.fleet.addresses import told
 from eip_arbiter.fleet.checks import troubles
 from eip_arbiter.fleet.clusters import assess
 from eip_arbiter.looks import Ec2Word, Seen, WatchReader
-from eip_arbiter.operate.cancelling import cancel
-from eip_arbiter.operate.orders import order
+from eip_arbiter.operate.orders import Wait, cancel, move, order
+from eip_arbiter.operate.outcomes import accepted
 from eip_arbiter.operate.pausing import pause, paused, resume
 from eip_arbiter.operate.requests import (
     TRIES,
@@ -61,7 +60,11 @@ OUTCOMES_BEFORE = {
 
 
 def operate(
-    arbiter: Arbiter, payload: Any, invocation_id: str, further: Mapping[str, Verb] | None = None
+    arbiter: Arbiter,
+    payload: Any,
+    invocation_id: str,
+    further: Mapping[str, Verb] | None = None,
+    wait: Wait = accepted,
 ) -> dict[str, Any]:
     """Carries out one verb and answers it; `further` are verbs beside those of this module.
 
@@ -71,8 +74,9 @@ def operate(
     """
     verbs: dict[str, Verb] = {
         "status": lambda payload: status(arbiter, payload),
-        "failover": lambda payload: order(arbiter, payload, invocation_id, OrderKind.FAILOVER),
-        "switchover": lambda payload: order(arbiter, payload, invocation_id, OrderKind.SWITCHOVER),
+        "failover": lambda payload: order(arbiter, payload, invocation_id, wait),
+        "switchover": lambda payload: order(arbiter, payload, invocation_id, wait),
+        "move": lambda payload: move(arbiter, payload),
         "cancel": lambda payload: cancel(arbiter, payload),
         "pause": lambda payload: pause(arbiter, payload),
         "resume": lambda payload: resume(arbiter, payload),
@@ -180,7 +184,9 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     for address in snapshot.addresses.values():
         it = f"{address.public_ip} ({address.resource})"
         if address.holder == node.instance_id:
-            raise RefusedError(f"{node.name} holds {it}: `failover` it to another node first")
+            raise RefusedError(
+                f"{node.name} holds {it}: `failover` or `move` it to another node first"
+            )
         if address.order and address.order.target == node.instance_id:
             raise RefusedError(f"order {address.order.id} is to move {it} to {node.name}")
     who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
@@ -214,7 +220,7 @@ def _address_status(
         "term": address.term,
         "phase": address.phase.value,
         "granted_by": address.rule,
-        "order": address.order and order_status(snapshot, address.order),
+        "order": case.ordered.order and order_status(snapshot, case.ordered.order),
         "brake": {
             "on": readiness.brake_is_on(case),
             "moves": case.moves_in_window,
@@ -232,12 +238,10 @@ def order_status(snapshot: Snapshot, order: Order) -> dict[str, Any]:
     target = snapshot.nodes.get(order.target)
     return {
         "id": order.id,
-        "verb": order.kind.value,
         "target": target.name if target else order.target,
         "force": order.force,
         "issued": moment(order.issued_at_ms),
         "until": moment(order.until_ms),
-        "cancelled": order.cancelled,
     }
 
 

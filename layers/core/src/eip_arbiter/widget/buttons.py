@@ -22,16 +22,15 @@ from eip_arbiter.widget.markup import Element, element
 BY = "a dashboard button"
 """CloudWatch does not tell the function who pressed it; CloudTrail knows."""
 PAUSE_MINUTES = 60
-Look = Literal["", "main", "hard", "link"]
+Look = Literal["", "main", "link"]
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A node that an order may send an address to; `follows`: Pacemaker could move it there."""
+    """A node that an order may send an address to."""
 
     name: str
     instance_id: str
-    follows: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,40 +51,34 @@ class Buttons:
         )
         return element("span", _button(label, "link"), action)
 
-    def orders(
-        self, cluster: ClusterState, address: AddressState, target: Target
-    ) -> tuple[Element, ...]:
-        """Switchover and failover to a node; where Pacemaker could not follow, failover alone."""
-        it, name = f"{address.public_ip} ({address.resource})", target.name
-        holder = address.holder or "nobody"
-        about = {"cluster": cluster.cluster_id, "resource": address.resource}
-        now = f"Now: {_now(address)}."
-        failover = self._verb(
-            f"Fail over to {name}",
-            {"verb": "failover", **about, **self._order("failover", target)},
-            f"Move {it} from {holder} to {name} at once? {now} Connections break, and the service "
-            f"follows some seconds later, when Pacemaker has started it on {name}. For planned "
-            "work use the switchover.",
-            "hard",
+    def order(self, cluster: ClusterState, address: AddressState, target: Target) -> Element:
+        """Sends the service to a node.
+
+        Pressed twice on the same page it is one order, by its request id. That has the page's
+        time: a button whose order came to nothing is not dead for good.
+        """
+        request = {
+            "verb": "switchover",
+            "cluster": cluster.cluster_id,
+            "resource": address.resource,
+            "holder": address.holder or "nobody",
+            "target": target.instance_id,
+            "request_id": f"dashboard-{self.now_ms // 1000}-{target.instance_id}",
+            "wait_seconds": 0,
+        }
+        ask = (
+            f"Switch {address.public_ip} ({address.resource}) over from {request['holder']} to "
+            f"{target.name}? Now: {_now(address)}. Pacemaker starts the service on {target.name}, "
+            "and the address follows: connections break for some seconds."
         )
-        if not target.follows:
-            return (failover,)
-        switchover = self._verb(
-            f"Switch over to {name}",
-            {"verb": "switchover", **about, "holder": holder, **self._order("switchover", target)},
-            f"Switch {it} over from {holder} to {name}? {now} Pacemaker stops the service on "
-            f"{holder} and starts it on {name}, and the address follows: connections break for "
-            "some seconds.",
-            "main",
-        )
-        return switchover, failover
+        return self._verb(f"Switch over to {target.name}", request, ask, "main")
 
     def cancel(self, cluster: ClusterState, address: AddressState, order: Order) -> Element:
         """Takes a standing order back."""
         about = {"cluster": cluster.cluster_id, "resource": address.resource, "order": order.id}
         ask = (
-            f"Cancel order {order.id}? Now: {_now(address)}. If another node still runs the "
-            "service, the address goes back there."
+            f"Cancel order {order.id}? Now: {_now(address)}. If Pacemaker is already moving the "
+            "service, the address follows it."
         )
         return self._verb("Cancel the order", {"verb": "cancel", **about}, ask)
 
@@ -117,14 +110,6 @@ class Buttons:
             "that it stays where it is while the service runs there. First find out why."
         )
         return self._verb("Take the flap brake off", {"verb": "acknowledge", **about}, ask)
-
-    def _order(self, verb: str, target: Target) -> dict[str, str]:
-        """Pressed twice on the same page it is one order, by its request id.
-
-        That has the page's time: a button whose order came to nothing is not dead for good.
-        """
-        request_id = f"dashboard-{verb}-{self.now_ms // 1000}-{target.instance_id}"
-        return {"target": target.instance_id, "request_id": request_id}
 
     def _verb(
         self, label: str, request: Mapping[str, Any], confirmation: str, look: Look = ""

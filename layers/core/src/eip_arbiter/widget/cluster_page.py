@@ -19,14 +19,6 @@ from eip_arbiter.widget.style import TONES, state_word
 SECOND_MS = 1_000
 HALF = 3
 """So many nodes can be drawn on half of the page."""
-DIFFERENCE = (
-    "A switchover moves the service first, and the address follows. A failover moves the address "
-    "at once: use it when Pacemaker does not act."
-)
-AT_ONCE = (
-    "A failover moves the address at once. There is no switchover: Pacemaker could not move the "
-    "service there now."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,9 +120,7 @@ def _order(cluster: ClusterState, view: AddressView, buttons: Buttons) -> tuple[
     order, now_ms = view.order, buttons.now_ms
     if order is None:
         return "", together()
-    what = f"Order {order.id}: a {order.kind.value} of {view.address.public_ip} to {view.order_to}"
-    if order.cancelled:
-        return f"{what}. It is being cancelled.", together()
+    what = f"Order {order.id}: {view.address.public_ip} to {view.order_to}"
     given = f"given {ago(now_ms - order.issued_at_ms)}{view.order_by}"
     text = f"{what}, {given}. It stands until {until(order.until_ms, now_ms)} at the latest."
     return text, buttons.cancel(cluster, view.address, order)
@@ -143,8 +133,7 @@ def _address(page: ClusterView, view: AddressView, buttons: Buttons) -> Element:
     condition, ready = address.condition, address.readiness
     unready = view.unready_since_ms if ready.failover != "yes" else 0
     problems = [element("li", prose(why)) for why in ready.problems]
-    orders = [buttons.orders(cluster, address, target) for target in view.targets]
-    explained = DIFFERENCE if any(target.follows for target in view.targets) else AT_ONCE
+    orders = [buttons.order(cluster, address, target) for target in view.targets]
     brake = [buttons.acknowledge(cluster, address)] if view.brake_is_on else []
     return element(
         "section",
@@ -154,9 +143,7 @@ def _address(page: ClusterView, view: AddressView, buttons: Buttons) -> Element:
         *([element("ul", *problems, class_="why")] if problems else []),
         element("p", view.outside.text, class_=view.outside.tone),
         element("p", f"Resource {address.resource}, term {address.term}.", class_="dim"),
-        *(element("div", *pair, class_="press") for pair in orders),
-        *(element("div", one, class_="press") for one in brake),
-        *([element("p", explained, class_="dim")] if orders else []),
+        *(element("div", one, class_="press") for one in (*orders, *brake)),
         class_="box",
     )
 

@@ -135,18 +135,6 @@ def targets(case: Case, called: Mapping[str, str]) -> list[Target]:
         if readiness.unable(case, node) is None and case.would_lose(node) is None
     ]
     return [
-        Target(called[node.instance_id], node.instance_id, _can_switch_over(case, node))
+        Target(called[node.instance_id], node.instance_id)
         for node in sorted(fit, key=lambda node: node.name)
     ]
-
-
-def _can_switch_over(case: Case, node: Node) -> bool:
-    """Whether Pacemaker there could be asked to move the resource; operate has the last word.
-
-    A holder that is cut off from AWS says nothing, but its peers see it.
-    """
-    holder, report = case.holder, node.report
-    if holder is None or report is None or set(running_on(case)) - {holder.name}:
-        return False
-    calm = case.address.phase.value == "settled" and case.address.order is None
-    return calm and holder.name in report.members

@@ -40,7 +40,6 @@ margin-right:6px;background:currentColor}
 .eip button{font:inherit;font-weight:600;cursor:pointer;border:1px solid var(--blue);
 border-radius:6px;color:var(--blue);background:none;padding:6px 14px;min-height:34px}
 .eip .main button{background:var(--blue);color:var(--on)}
-.eip .hard button{border-color:var(--bad);color:var(--bad)}
 .eip .link button{border:0;padding:0;min-height:0;text-align:left;overflow-wrap:anywhere}
 .eip .link button:hover{text-decoration:underline}
 .eip button:focus-visible,.eip summary:focus-visible{outline:2px solid var(--blue);

@@ -1,0 +1,82 @@
+"""What became of an order: the invoked function waits for that, so that its caller need not."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from eip_arbiter.arbitrate import narrating
+from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.decision import claims, orders
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.snapshot import Order, Snapshot
+from eip_arbiter.ports import History, StoreUnansweredError
+
+LOOK_SECONDS = 0.25
+LINES = 40
+"""Enough for the five orders that are remembered, with their moves."""
+
+
+def accepted(_case: Case, order: Order, _until_ms: int) -> dict[str, Any]:
+    """The outcome for a caller that cannot wait."""
+    return {"outcome": "accepted", "sentence": f"order {order.id} is accepted"}
+
+
+@dataclass(frozen=True)
+class Outcomes:
+    """Repeats what R020 says of an order, and judges nothing itself."""
+
+    arbiter: Arbiter
+    history: History
+    sleep: Callable[[float], None] = time.sleep
+
+    def wait(self, case: Case, order: Order, until_ms: int) -> dict[str, Any]:
+        """`moved` or `ended` with the reason; at `until_ms`, `accepted` and what is going on."""
+        snapshot, resource = case.snapshot, case.address.resource
+        while _stands(snapshot, order) and self.arbiter.clock() < until_ms:
+            self.sleep(LOOK_SECONDS)
+            with contextlib.suppress(StoreUnansweredError):
+                snapshot = self._look(self.arbiter.store.read(snapshot.cluster_id) or snapshot)
+        address = snapshot.addresses.get(resource)
+        where = narrating.where(snapshot, address) if address else f"{resource} has no address"
+        if _stands(snapshot, order):
+            doing = _doing(snapshot, resource, order)
+            return {"outcome": "accepted", "sentence": f"{doing}; {where}"}
+        why = self._why(snapshot, order)
+        if not why:
+            return {"outcome": "unknown", "sentence": f"the order is over, see `history`; {where}"}
+        outcome = "moved" if why.startswith(orders.SERVED) else "ended"
+        return {"outcome": outcome, "sentence": f"{why}; {where}"}
+
+    def _look(self, snapshot: Snapshot) -> Snapshot:
+        """While all nodes are silent, no report has the rules end the order."""
+        now_ms = self.arbiter.clock()
+        is_heard = any(claims.is_fresh(node, now_ms) for node in snapshot.nodes.values())
+        return snapshot if is_heard else self.arbiter.follow(snapshot)
+
+    def _why(self, snapshot: Snapshot, order: Order) -> str:
+        said = [line.sentence for line in reversed(snapshot.waiting)]
+        with contextlib.suppress(StoreUnansweredError):
+            said += [line.sentence for line in self.history.newest(snapshot.cluster_id, LINES)]
+        ends = (sentence.partition(f"order {order.id} ends: ")[2] for sentence in said)
+        return next(filter(None, ends), "")
+
+
+def _stands(snapshot: Snapshot, order: Order) -> bool:
+    return any(a.order and a.order.id == order.id for a in snapshot.addresses.values())
+
+
+def _doing(snapshot: Snapshot, resource: str, order: Order) -> str:
+    target = snapshot.nodes.get(order.target)
+    progress = target.report.order if target and target.report else None
+    name = target.name if target else order.target
+    if progress is None:
+        return f"{name} has yet to read the order"
+    if progress.state != "moving":
+        return f"{name} asks its Pacemaker whether it could run {resource}"
+    states = {node.name: claims.state_on(node, resource) for node in snapshot.nodes.values()}
+    seen = ", ".join(f"{state} on {node}" for node, state in sorted(states.items()))
+    return f"Pacemaker is moving the service to {name}: {resource} is {seen}"
