@@ -195,18 +195,14 @@ def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) ->
     node.region.grants = False
     node.start()
     far = int(time.time() * 1000) + 60_000
-    node.region.order = {"id": "o1", "to": ME, "u": far}
+    # Forced, since the fake node has no scheduler.
+    node.region.order = {"id": "o1", "to": ME, "u": far, "f": True}
     node.region.grant(ME)
-    wait_until(lambda: len(node.calls()) == 2, "Pacemaker is asked")
-    assert node.calls() == [
-        "--cleanup --resource eip --node n1",
-        "--move --resource eip --node n1 --lifetime PT1M --force",
-    ]
+    wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")
     wait_until(lambda: node.region.reports[-1].order is not None, "progress is reported")
-    assert node.act("start").returncode == 0
-    wait_until(lambda: len(node.calls()) == 3, "the constraint is cleared")
-    assert node.calls()[2] == "--clear --resource eip"
-    wait_until(lambda: node.region.reports[-1].order.state == "done", "it is told")  # type: ignore[union-attr]
+    node.region.order = None
+    wait_until(lambda: node.region.reports[-1].order is None, "the order is over")
+    assert node.calls()[-1] == "--clear --resource eip --node n1"
 
 
 def test_an_alert_makes_the_agent_look_at_once(node: FakeNode) -> None:

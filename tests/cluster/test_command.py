@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 from cluster.command import typed
 
 from lab.cluster.real import RealCluster
 from lab.real_site import real_site
-from lab.site import Site
+from lab.site import CLUSTER_ID, Site
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
@@ -44,8 +45,42 @@ def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Site) -> 
     assert any(f"from {active} to {standby}" in line and "a test" in line for line in told)
 
 
-def test_a_split_brain_shows_and_an_order_is_cancelled(site: Site) -> None:
-    active, _ = settled(site)
+def forced(site: Site, target: str) -> dict[str, Any]:
+    """The manual invoke's outcome; on a busy machine it may take a second one to get it."""
+    order = {"verb": "failover", "cluster": CLUSTER_ID, "target": target, "force": True}
+    answer: dict[str, Any] = site.aws.invoke("Operate", order).result
+    while answer["outcome"] == "accepted":
+        answer = site.aws.invoke("Operate", {**order, "request_id": answer["order"]}).result
+    print(answer["sentence"])
+    return answer
+
+
+def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Site) -> None:
+    active, standby = settled(site)
+    before = typed(site.aws, "history")[1]["lines"]
+    no = site.aws.faults.set(
+        "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
+    )
+    answer = forced(site, standby)
+    no.clear()
+    assert answer["outcome"] == "refused"
+    assert f"to {standby}: UnauthorizedOperation" in answer["sentence"]
+    assert typed(site.aws, "history")[1]["lines"] == before
+    assert (site.running_on(), site.world.holder()) == ([active], active)
+
+
+def test_force_lifts_a_ban_and_standby(site: Site) -> None:
+    active, standby = settled(site)
+    assert isinstance(site.cluster, RealCluster)
+    site.cluster.pcs(active, "resource", "ban", "eip", standby)
+    site.cluster.pcs(active, "node", "standby", standby)
+    assert forced(site, standby)["sentence"].startswith(f"served by {standby} after ")
+    assert settled(site) == (standby, active)
+    assert "cli-" not in site.cluster.pcs(active, "constraint", "location", "--full")
+
+
+def test_a_split_brain_shows_and_an_order_decides_it(site: Site) -> None:
+    active, standby = settled(site)
     site.cluster.partition(active)
     try:
         site.cluster.wait_until(
@@ -53,25 +88,8 @@ def test_a_split_brain_shows_and_an_order_is_cancelled(site: Site) -> None:
             "list tells of the split-brain",
         )
         assert typed(site.aws, "status")[0] == 1
+        assert forced(site, standby)["outcome"] == "moved"
+        site.cluster.wait_until(lambda: site.running_on() == [standby], "the old copy stops")
     finally:
         site.cluster.heal()
-    active, standby = settled(site)
-    assert isinstance(site.cluster, RealCluster)
-    maintain = ("property", "set", "maintenance-mode=true")  # so that Pacemaker does not follow
-    site.cluster.pcs(active, *maintain)
-    try:
-        site.cluster.wait_until(
-            lambda: (
-                f"{standby} says that its Pacemaker is maintenance"
-                in str(typed(site.aws, "status")[1])
-            ),
-            f"{standby} knows of it, and will not have Pacemaker follow",
-        )
-        ordered = typed(site.aws, "failover", "--to", standby, "--force", "--yes")
-        assert (ordered[0], ordered[1]["outcome"]) == (0, "moved"), ordered
-        assert typed(site.aws, "cancel", "--yes")[1]["outcome"] == "cancelled"
-        refused = typed(site.aws, "cancel", "--yes")
-        assert (refused[0], refused[1]["outcome"]) == (3, "refused")
-    finally:
-        site.cluster.pcs(active, "property", "set", "maintenance-mode=false")
-    assert settled(site)[0] == active
+    assert settled(site)[0] == standby

@@ -145,7 +145,7 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     order = {"verb": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
     # Refused until the target has told that Pacemaker would promote it without that constraint.
     place.cluster.wait_until(
-        lambda: place.aws.invoke("Operate", order).result["outcome"] == "moved",
+        lambda: place.aws.invoke("Operate", order).result["outcome"] in ("accepted", "moved"),
         f"the order to {peer} is taken",
         SECONDS,
     )

@@ -145,7 +145,6 @@ def started(**changes: Any) -> Sight:
 
 
 LATER_TERM = status(PEER, term=4)
-ORDERED = status(PEER, term=4, order_target=PEER, order_id="o1", order_until_ms=2_000)
 ABSENT: dict[str, Any] = {"absent": {"eip": (97.0, 99.5)}}
 UNREADABLE: dict[str, Any] = {"status_trouble": "timeout: x", "status_at": 80.5}
 
@@ -158,8 +157,6 @@ UNREADABLE: dict[str, Any] = {"status_trouble": "timeout: x", "status_at": 80.5}
         ({"status": status(PEER, term=3)}, "unknown"),
         ({"status": LATER_TERM, "status_at": 79.0}, "unknown"),
         ({"status": LATER_TERM, "words": {"eip": Word("started", 80.0)}}, "lost"),
-        ({"status": ORDERED}, "holds"),
-        ({"status": dataclasses.replace(ORDERED)} | {"now": 100.0}, "holds"),
         ({"status": status(None)}, "unknown"),
         ({"status": status(None), **ABSENT}, "unknown"),
         ({"status": None, "status_at": NEVER}, "unknown"),
@@ -188,7 +185,7 @@ UNREADABLE: dict[str, Any] = {"status_trouble": "timeout: x", "status_at": 80.5}
 def test_an_address_is_lost_only_by_positive_evidence(
     changes: dict[str, Any], outcome: str
 ) -> None:
-    assert monitor_verdict(started(**changes), "eip", 1_000, LAG).outcome == outcome
+    assert monitor_verdict(started(**changes), "eip", LAG).outcome == outcome
 
 
 def in_table(table_id: str, term: int, *, heard: bool = True, phase: str = "settled") -> Any:
@@ -212,31 +209,13 @@ def in_table(table_id: str, term: int, *, heard: bool = True, phase: str = "sett
 def test_a_term_means_something_only_in_its_own_table(found: Any, lost: bool) -> None:
     word = Word("started", 80.0, term=3, public_ip="203.0.113.7", table_id="t")
     s = started(status=found, words={"eip": word})
-    assert (monitor_verdict(s, "eip", 1_000, LAG).outcome == "lost") is lost
+    assert (monitor_verdict(s, "eip", LAG).outcome == "lost") is lost
     assert taken_away(s, "eip") is lost
 
 
 def test_a_grant_is_remembered_with_its_table() -> None:
     found = dataclasses.replace(status(ME), table_id="t")
     assert start_verdict(starting(status=found), "eip", LAG).table_id == "t"
-
-
-def test_an_order_that_has_expired_protects_nobody() -> None:
-    assert monitor_verdict(started(status=ORDERED), "eip", 3_000, LAG).outcome == "lost"
-
-
-def test_an_order_that_sends_the_address_here_keeps_the_copy_that_it_needs() -> None:
-    to_me = status(PEER, term=4, order_target=ME, order_id="o1", order_until_ms=600_000)
-    s = started(status=to_me, orders_since={"o1": 95.0})
-    assert monitor_verdict(s, "eip", 1_000, LAG).outcome == "unknown"
-    assert not taken_away(s, "eip")
-
-
-def test_an_order_that_has_stood_for_long_keeps_no_copy() -> None:
-    to_me = status(PEER, term=4, order_target=ME, order_id="o1", order_until_ms=600_000)
-    s = started(status=to_me, orders_since={"o1": 85.0})
-    assert monitor_verdict(s, "eip", 1_000, LAG).outcome == "lost"
-    assert taken_away(s, "eip")
 
 
 PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
@@ -285,7 +264,7 @@ def test_a_copy_by_the_metadata_services_word_outlasts_a_grant_of_before() -> No
         ({"eip": (90.0, 94.0)}, False),
     ):
         seen = dataclasses.replace(s, absent=absent)
-        assert (monitor_verdict(seen, "eip", 1_000, LAG).outcome == "lost") is lost
+        assert (monitor_verdict(seen, "eip", LAG).outcome == "lost") is lost
         assert taken_away(seen, "eip") is lost
 
 
@@ -310,7 +289,7 @@ def test_a_copy_by_the_metadata_services_word_ends_where_a_later_grant_is_carrie
     """EC2 moves nothing for hours, so the address does not tell; the other node serves by then."""
     word = Word("started", 80.0, term=3, public_ip="203.0.113.7", unread=True)
     s = started(status=status(PEER, term=4, phase="moving"), words={"eip": word})
-    assert monitor_verdict(s, "eip", 1_000, LAG).outcome == "unknown"
+    assert monitor_verdict(s, "eip", LAG).outcome == "unknown"
     speaks = dataclasses.replace(s, advanced_at={PEER: 98.0})
-    assert monitor_verdict(speaks, "eip", 1_000, LAG).outcome == "lost"
+    assert monitor_verdict(speaks, "eip", LAG).outcome == "lost"
     assert taken_away(speaks, "eip")

@@ -163,24 +163,6 @@ def test_a_claim_is_pending_until_the_status_says_that_it_is_ours() -> None:
     assert awaiting(sight(status=status(PEER)), {"eip": "stopped"}) == ()
 
 
-def test_a_node_does_not_claim_against_the_order_that_takes_its_address() -> None:
-    ordered = status(PEER, order_target=PEER, order_id="o1", order_until_ms=10**15)
-    assert awaiting(sight(status=ordered), {"eip": "started"}) == ()
-
-
-def test_a_copy_makes_room_for_an_order_only_while_pacemaker_may_follow_it() -> None:
-    ordered = status(PEER, order_target=PEER, order_id="o1", order_until_ms=10**15)
-    young = sight(status=ordered, orders_since={"o1": 91.0})
-    assert awaiting(young, {"eip": "started"}) == ()
-    for change in (
-        {"orders_since": {"o1": 90.0}},
-        {"links": {2: False}},
-        {"pacemaker": with_view(members=("n1",), lost=frozenset({"n2"}))},
-        {"pacemaker": with_view(members=("n1",), left=frozenset({"n2"}))},
-    ):
-        assert awaiting(dataclasses.replace(young, **change), {"eip": "started"}) == ("eip",)
-
-
 def test_what_is_watched_as_it_is_claims_nothing_that_the_holder_runs_in_sight() -> None:
     both = with_view(running_on={"eip": frozenset({"n1", "n2"})})
     clone = sight(status=status(PEER), pacemaker=both)

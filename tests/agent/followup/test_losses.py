@@ -64,7 +64,6 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
         lost(pacemaker=with_view(state="unknown")),
         dataclasses.replace(lost(), status=status(None, term=3)),
         dataclasses.replace(lost(), status_at=1.0),
-        dataclasses.replace(lost(), status=status(PEER, term=3, order_target=PEER)),
         dataclasses.replace(lost(), words={"eip": Word("started", 1.0)}),
         dataclasses.replace(lost(), words={"eip": Word("stopped", 1.0, term=2)}),
     ],

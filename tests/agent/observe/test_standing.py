@@ -236,13 +236,6 @@ def test_a_read_from_before_the_start_renews_nothing(node: Node) -> None:
     assert node.board.sight().words["eip"].term == 7
 
 
-def test_since_when_an_order_stands_is_counted_here(node: Node) -> None:
-    ordered = status(PEER, order_target=PEER, order_id="o1", order_until_ms=10**15)
-    first = node.read(ordered).now
-    assert node.read(ordered, 5.0).orders_since == {"o1": first}
-    assert node.read(status(PEER)).orders_since == {}
-
-
 def test_before_the_first_look_nothing_was_seen() -> None:
     s = Sight("n1", ME, 1.0)
     assert (s.pacemaker_at, resource_state(s, "eip")) == (NEVER, "unknown")

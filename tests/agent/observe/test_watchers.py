@@ -180,5 +180,5 @@ def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> 
     reader.board.cadence_seconds = Settings().calm_seconds
     reader.status = status(PEER)
     assert reader.watchers.read_status() == Settings().status_seconds
-    reader.status = status(PEER, order_id="ops-1", order_target=PEER)
+    reader.status = status(PEER, order_id="ops-1", order_target=ME)
     assert reader.watchers.read_status() == Settings().alert_seconds

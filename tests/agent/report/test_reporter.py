@@ -53,7 +53,7 @@ class Node:
             identity=Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws"),
             incarnation=1,
             publisher=self.sent,  # type: ignore[arg-type]
-            orders=Orders(lambda _: "", self._say),
+            orders=Orders(lambda _: "", lambda _: "", self._say),
             say=self._say,
         )
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0
+_NO = "Pacemaker would not run it there"
 _KNOWN_SECONDS = 5.0
 """An order may end while this node has no way to AWS: a move would then stop a healthy service."""
 
@@ -71,15 +72,17 @@ class Orders:
         resource, state = address.resource, resource_state(s, address.resource)
         if s.pacemaker.under_way or state in ("starting", "started"):
             followed.busy_at = s.now
-        why_not = _why_not_now(s)
+        why_not = _why_not_now(s, followed.seen_at)
         if not why_not and not followed.top:
             followed.top = s.pacemaker.tops.get(resource, resource)
             if address.order_force:
                 return self._lift(s, followed.top)
-        why_not = why_not or _why_not_here(s, address, followed.seen_at)
-        is_hopeless = s.chances.get(resource, Chance()).could_run is False
-        if why_not and is_hopeless and followed.asked_at > NEVER:
-            return why_not  # Its start failed, and the lease keeps the old node from serving.
+        chance = s.chances.get(resource, Chance())
+        if followed.asked_at == NEVER:
+            why_not = why_not or _why_not_here(s, address, followed.seen_at)
+        elif chance.could_run is False and not s.pacemaker.under_way:
+            # Its start failed, and the lease keeps the old node from serving.
+            return chance.why_not or _NO
         if s.now - followed.busy_at >= _IDLE_SECONDS:
             quorum = "" if s.pacemaker.quorate else ", and has no quorum"
             return why_not or f"Pacemaker has done nothing for {_IDLE_SECONDS:.0f} s{quorum}"
@@ -122,19 +125,19 @@ class Orders:
         self._say("The operator's order goes on", order=order, state=state, detail=printable)
 
 
-def _why_not_now(s: Sight) -> str:
+def _why_not_now(s: Sight, since: float) -> str:
     if s.now - s.status_at > _KNOWN_SECONDS or s.publish_trouble:
         return "it has lost its way to AWS"
-    return "" if is_seen_now(s) else "it cannot read its Pacemaker"
+    return "" if is_seen_now(s) and s.pacemaker_at >= since else "it cannot read its Pacemaker"
 
 
 def _why_not_here(s: Sight, address: AddressStatus, since: float) -> str:
     """What the scheduler has said against it since; unknown is no yes, unless it is forced."""
     chance = s.chances.get(address.resource)
-    if chance is None or min(s.chances_at, s.pacemaker_at) < since:
+    if chance is None or s.chances_at < since:
         return "Pacemaker's scheduler has not answered"
     if chance.could_run is None:
         return (
             "" if address.order_force else f"it takes `force`, since it may fail: {chance.why_not}"
         )
-    return "" if chance.could_run else chance.why_not or "Pacemaker would not run it there"
+    return "" if chance.could_run else chance.why_not or _NO
