@@ -152,11 +152,11 @@ class Run:
         def well() -> bool:
             try:
                 answer = self.operate("doctor")
+                said[0] = answer["sentence"]
+                return bool(answer["outcome"] == "ok") and self._runs_on_one_of_both()
             except AcceptanceError as error:
                 said[0] = str(error)
                 return False
-            said[0] = answer["sentence"]
-            return bool(answer["outcome"] == "ok") and self._runs_on_one_of_both()
 
         try:
             self.pace.until(well, "the product is well", seconds or self.pace.ready)

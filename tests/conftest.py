@@ -13,11 +13,15 @@ from pathlib import Path
 
 import pytest
 
+from lab.cluster.enclosure import put_session_first
+
 TESTS = Path(__file__).parent
 PRODUCT = frozenset({"agent", "contract", "core", "scenarios", "simulation"})
 """Folders whose tests are quick unless they are marked `long`."""
 ELSEWHERE = frozenset({"cluster"})
 """Folders in which single tests are marked `quick`."""
+COMPUTING = frozenset({"exploration", "fuzzing", "packages", "scenarios", "simulation", "spec"})
+"""Folders in which no time-out of the product waits for the test's process."""
 
 
 def _folder(path: Path) -> str:
@@ -36,6 +40,13 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     if hasattr(config, "workerinput"):
         os.setsid()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Keep a worker that plays AWS level with the real clusters beside it."""
+    if hasattr(item.config, "workerinput"):
+        put_session_first(first=_folder(item.path) not in COMPUTING)
 
 
 def pytest_keyboard_interrupt() -> None:

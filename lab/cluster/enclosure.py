@@ -125,7 +125,7 @@ def start(
             os.nice(_NICENESS)
             if output is not None or pass_fds:  # it needs no terminal
                 os.setsid()
-                Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS))
+                put_session_first()
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != parent:  # it died before prctl took effect
             os._exit(1)
@@ -187,3 +187,9 @@ def main() -> int:
 
 if __name__ == "__main__":
     sys.exit(main())
+
+
+def put_session_first(*, first: bool = True) -> None:
+    """Give this session a larger share of the processors, or the usual one, if that is allowed."""
+    with contextlib.suppress(OSError):
+        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if first else 0))

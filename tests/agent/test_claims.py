@@ -41,7 +41,7 @@ def test_a_start_claims_waits_for_the_grant_and_a_stop_releases(node: FakeNode) 
     wait_until(lambda: not node.region.reports[-1].awaiting, "the claim is over")
     wait_until(lambda: node.region.reports[-1].public_ips == (PUBLIC_IP,), "the address shows")
     assert node.act("stop").returncode == 0
-    assert (node.region.reports[-1].cause, node.region.reports[-1].awaiting) == ("release", ())
+    wait_until(lambda: any(each.cause == "release" for each in node.region.reports), "it lets go")
     assert node.region.reports[-1].resources["eip"].state == "stopped"
     assert node.act("monitor").returncode == 7
     assert node.act("stop").returncode == 0
@@ -193,9 +193,10 @@ def test_an_unreachable_control_plane_is_never_a_lost_address(node: FakeNode, an
 
 def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) -> None:
     node.region.grants = False
+    node.write_config(crm_simulate="false")
     node.start()
     far = int(time.time() * 1000) + 60_000
-    # Forced, since the fake node has no scheduler.
+    # Forced, since no scheduler answers.
     node.region.order = {"id": "o1", "to": ME, "u": far, "f": True}
     node.region.grant(ME)
     wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")

@@ -39,7 +39,9 @@ def test_a_release_arrives_while_eventbridge_is_dead(node: FakeNode) -> None:
     started(node)
     node.region.dead = ("events",)
     assert node.act("stop").returncode == 0
-    wait_until(lambda: node.region.reports[-1].cause == "release", "the release arrives")
+    wait_until(
+        lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the release arrives"
+    )
     assert node.region.by_url[-1].resources["eip"].state == "stopped"
 
 

@@ -275,7 +275,7 @@ def unnamed(scene: Scene) -> End | None:
                 scene.world.loop.at(0.5, tidy)
             return
         for resource in node.resources:
-            scene.cluster.pacemaker.clear(node.peer, resource)
+            node.peer.side.cib.wanted.pop(resource, None)
             scene.cluster.pacemaker.clean_up(node.peer, resource, node.name)
 
     moved = [n for n in scene.cluster.nodes if n is not node and n.powered]

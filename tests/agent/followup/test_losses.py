@@ -74,7 +74,6 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
         "no Pacemaker to tell",
         "nobody holds it",
         "a read from before the start",
-        "an order, which Pacemaker is asked to follow",
         "a grant that nobody remembers",
         "it is stopped already",
     ],

@@ -36,7 +36,7 @@ CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch
 MOVE = "--move --resource web --lifetime PT10S --node n1 --force"
 CLEARS = ["--clear --resource web --node n2", "--clear --resource web --node n1"]
 BANNED, UNKNOWN = {"eip": Chance(False, why_not="a ban")}, {"eip": Chance(why_not="too slow")}
-THERE = with_view(tops={"eip": "web"}, running_on={"eip": frozenset({"n2"})})
+THERE = with_view(quorate=True, tops={"eip": "web"}, running_on={"eip": frozenset({"n2"})})
 
 
 def ordered(now: float = 0.0, *, force: bool = False, **changes: Any) -> Sight:

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from agent.conclude.test_view import PEER, status, with_view
+from agent.conclude.test_view import ME, PEER, status, with_view
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.commands import Ended
 from eip_agent.conclude.presence import ABSENCE_SECONDS
