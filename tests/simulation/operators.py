@@ -64,18 +64,19 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
     is_void = is_replaced or order.id in watch.cancelled or order.id not in watch.orders_taken
     has_failed = not node.could_run(resource) and not any(map(node.owes, group))
     could = not has_failed and all(standing_by.could_serve(watch, node, r) for r in group)
+    weather = ", while AWS had faults" if watch.world.weather.struck_at > given_at else ""
     # The move itself may cut the target's way to AWS.
     has_it = not truth.is_elsewhere(watch, cluster, group[0], [node]) and node.powered
     if all(
         truth.runs(node, r) and not truth.is_elsewhere(watch, cluster, r, [node]) for r in group
     ):
-        counts["order served within 15 s"] += 1
+        counts[f"order served within 15 s{weather}"] += 1
     elif is_void or not (has_it or could):
         counts["order taken back, or its target could not serve"] += 1
     elif watch.now - given_at < SERVED_SECONDS:
         watch.world.loop.at(0.5, lambda: follow(watch, resource, order, given_at))
     else:
-        counts["order not served within 15 s"] += 1
+        counts[f"order not served within 15 s{weather}"] += 1
         since = given_at - CALM_SECONDS
         faults = [fault for fault in watch.faults if fault.at + fault.seconds > since]
         if len(faults) <= 1 and watch.world.weather.struck_at < since and not has_it:

@@ -8,7 +8,7 @@ import dataclasses
 from typing import Any
 
 from eip_agent.answer import operations as agent_operations
-from eip_agent.conclude import presence, starts, verdicts, view
+from eip_agent.conclude import starts, unheard, verdicts, view
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.orders import Orders
 from eip_agent.observe import probes
@@ -35,12 +35,12 @@ def grant_believed_from_an_old_read() -> list[Patch]:
 @mutant
 def late_metadata_is_believed_at_once() -> list[Patch]:
     """An address that the metadata service still shows is taken for one that stayed."""
-    original = presence.has_stayed
+    original = unheard.has_stayed
 
     def stayed(s: Any, resource: str, ip: str, known_at: float, _lag_seconds: float) -> bool:
         return original(s, resource, ip, known_at, 1.0)
 
-    return [(starts, "has_stayed", stayed)]
+    return [(unheard, "has_stayed", stayed)]
 
 
 @mutant
@@ -58,7 +58,7 @@ def terms_of_before_an_outage_count() -> list[Patch]:
 @mutant
 def any_grant_serves_without_its_address() -> list[Patch]:
     """A start goes by a grant that was read long ago, while another node may have a newer one."""
-    return [(starts, "JUST_READ_SECONDS", 3600.0)]
+    return [(module, "JUST_READ_SECONDS", 3600.0) for module in (starts, unheard)]
 
 
 @mutant

@@ -124,6 +124,8 @@ class CountedEc2(ElasticIpPort):
     def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002
         """Why EC2 would refuse."""
         self._come(DRY_RUN_SECONDS)
+        if self._region.weather.strikes("ec2_error"):
+            return "RequestLimitExceeded"
         refused = self._region.ec2.refused[interface_id] > 0
         return "InvalidNetworkInterfaceID.NotFound" if refused else None
 

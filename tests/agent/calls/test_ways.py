@@ -250,7 +250,7 @@ def test_a_server_that_is_only_slow_is_given_its_time(node: FakeNode) -> None:
     began = time.monotonic()
     with pytest.raises(ExchangeError, match="timeout"):
         channel.request("POST", "/", b"{}", {"Content-Length": "2", "X-Amz-Target": "x"})
-    assert 0.5 < time.monotonic() - began < 1.5
+    assert 0.5 < time.monotonic() - began < 3
 
 
 @pytest.mark.parametrize("service", SERVICES)

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from agent.conclude.test_view import ME, PEER, status, with_view
+from agent.conclude.test_view import PEER, status, with_view
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.commands import Ended
-from eip_agent.conclude.presence import ABSENCE_SECONDS
+from eip_agent.conclude.unheard import ABSENCE_SECONDS
 from eip_agent.conclude.view import lost_peers
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
@@ -180,5 +180,5 @@ def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> 
     reader.board.cadence_seconds = Settings().calm_seconds
     reader.status = status(PEER)
     assert reader.watchers.read_status() == Settings().status_seconds
-    reader.status = status(PEER, order_id="ops-1", order_target=ME)
+    reader.status = status(PEER, order_id="ops-1", order_target="i-1")
     assert reader.watchers.read_status() == Settings().alert_seconds

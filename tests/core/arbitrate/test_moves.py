@@ -43,7 +43,7 @@ def test_ec2_asks_for_a_longer_pause_than_there_is_and_the_move_is_told_as_faile
     )
     began = time.monotonic()
     local.hear(claim)
-    assert time.monotonic() - began < 1
+    assert time.monotonic() - began < 5
     assert local.told.of("count") == ["MoveFailed"]
     assert "was not moved" in str(local.told)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from eip_contract.answer import DENIED, FREE, HELD, OPEN, Answer
 from eip_contract.state_item import SETTLED
 
-from eip_agent.conclude.presence import (
+from eip_agent.conclude.unheard import (
     READABLE_SECONDS,
     has_left,
     is_absent,

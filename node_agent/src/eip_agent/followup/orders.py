@@ -93,8 +93,8 @@ class Orders:
         """Lifts this node's failures, bans and standby; gives what went wrong."""
         here = ["--node", s.node_name]
         said = [self._run(["--cleanup", "--resource", top, *here])]
-        for banned in sorted(s.pacemaker.banned_here.get(top, ())):
-            said.append(self._run(["--clear", "--resource", banned, *here]))
+        banned = sorted(s.pacemaker.banned_here.get(top, ()))
+        said += [self._run(["--clear", "--resource", part, *here]) for part in banned]
         for lifetime in ("forever", "reboot") if s.pacemaker.state == "standby" else ():
             standby = ["--name", "standby", "--lifetime", lifetime]
             said.append(self._attribute(["--delete", *standby, *here]))

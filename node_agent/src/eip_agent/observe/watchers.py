@@ -10,7 +10,7 @@ import time
 from typing import TYPE_CHECKING, Any, Callable
 
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.conclude.presence import absent_row, arrival_row
+from eip_agent.conclude.unheard import absent_row, arrival_row
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers
 from eip_agent.observe.controller import Controller
 from eip_agent.observe.corosync import CommandLinks, LibraryLinks, NoReadingError

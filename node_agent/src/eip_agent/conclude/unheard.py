@@ -1,21 +1,62 @@
-"""What reads of the metadata service amount to: an address has come to this node, or is not here.
+"""What a node judges by itself while it hears no answer: whether an address is here.
 
-Its word counts where the state cannot be read; it may lag behind EC2.
+Its only witness is the metadata service, which may lag behind EC2.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from eip_contract.state_item import SETTLED
+
 from eip_agent.remember.sight import NEVER
 
 if TYPE_CHECKING:
+    from eip_contract.state_item import AddressStatus
+
     from eip_agent.remember.sight import Sight
 
 READABLE_SECONDS = 15.0
 ABSENCE_SECONDS = 5.0
 UNREAD_SECONDS = 1.0
 """The state is read four times as often while a start waits."""
+JUST_READ_SECONDS = 2.0
+UNHEARD_SECONDS = 10.0
+"""A claim is in the state within a second or two, by either way."""
+UNREGISTERED = "it does not know this instance: look at the instance's tag eip-arbiter:cluster"
+
+
+def how_it_is_here(s: Sight, resource: str, address: AddressStatus, lag_seconds: float) -> str:
+    """How the metadata service shows that the address is here, while no answer is heard."""
+    word, known_at, is_own = s.words[resource], s.status_at, False
+    if s.answer(resource) is None and s.now - word.at >= UNHEARD_SECONDS:
+        # Lambda is gone and DynamoDB is not: the state can be read, but it is one of before.
+        is_young = s.now - s.status_at < JUST_READ_SECONDS
+        is_own = address.holder == s.instance_id and address.phase == SETTLED and is_young
+        known_at = NEVER
+    # The move cut this node's own way to AWS, or a person made it.
+    if has_arrived(s, resource, known_at):
+        return "has come to this instance"
+    known = {address.holder, *(s.status.last_reports if s.status else ())}
+    if s.instance_id not in known:
+        return ""  # The control plane took this instance out, which is not that nobody answers.
+    # The holder restarts its service while the control plane is away.
+    if has_stayed(s, resource, address.public_ip, known_at, 0.0 if is_own else lag_seconds):
+        return "has been on this instance, and nobody takes in what it says"
+    return ""
+
+
+def why_unheard(s: Sight, resource: str) -> str:
+    """Why a start has no answer, for people."""
+    trouble = s.publish_trouble or s.status_trouble
+    if not trouble:
+        if s.status is None:
+            return "the control plane does not know this cluster yet"
+        if resource not in s.status.addresses:
+            return f"the control plane knows no address for resource {resource}"
+        is_known = s.instance_id in s.status.last_reports
+        trouble = "it has not taken in this node's claim" if is_known else UNREGISTERED
+    return f"the control plane did not answer in time: {trouble}"
 
 
 def has_arrived(s: Sight, resource: str, known_at: float) -> bool:
