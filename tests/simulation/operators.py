@@ -95,7 +95,7 @@ def orders_are_on_record(watch: Watch) -> str | None:
     history = watch.world.region.store.history.values()
     told = " ".join(entry.sentence for entry in history)
     for order_id in watch.orders_taken:
-        if f"by op-{order_id})" not in told:
+        if f"by op-{order_id.removesuffix('-back')})" not in told:
             return f"order {order_id} stood, and the history does not say who gave it"
     return None
 

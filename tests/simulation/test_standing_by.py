@@ -137,6 +137,24 @@ def test_the_old_node_serves_again_when_the_target_dies_in_the_move(seed: int) -
     assert stage.unserved(40) <= 25  # the lease, and the time that a new holder has to speak
 
 
+@pytest.mark.parametrize("dies", [False, True], ids=["EC2 refuses", "the target dies"])
+def test_an_order_that_fails_in_a_pause_is_undone(seed: int, dies: bool) -> None:
+    stage = Stage(seed)
+    target, term = stage.others[0], stage.term
+    stage.world.operator_pause(stage.cluster)
+    stage.unserved(1)
+    stage.world.operator_failover(stage.cluster, target, force=False)
+    while stage.term == term and stage.world.loop.now < 80:
+        stage.world.loop.run_until(stage.world.loop.now + 0.1)
+    stage.world.watch.disturb(target)
+    if dies:
+        target.cut_power()
+    else:
+        stage.ec2.refused[target.interface_id] += 1
+    assert stage.unserved(60) <= 30
+    assert (stage.serves(stage.active), stage.term) == (True, term + 2)
+
+
 def test_an_order_leaves_an_independent_service_alone(seed: int) -> None:
     stage = Stage(seed, addresses=2)
     stage.cut()

@@ -59,7 +59,8 @@ class ToldByRegion(Watch):
         self.check(invariants.i1_terms, before.cluster_id, old, after)
         if after.order and after.order != old.order:
             self.orders_taken[after.order.id] = self.now
-            self.check(operators.one_target, read, after.order.target)
+            if not after.order.id.endswith("-back"):
+                self.check(operators.one_target, read, after.order.target)
             operators.follow(self, after.resource, after.order, self.now)
         if after.term == old.term and after.holder == old.holder:
             self.check(routing.moved_back_was_away, old, after)

@@ -61,6 +61,13 @@ def test_the_outermost_resource_is_moved_and_nothing_is_left_when_the_order_is_o
     assert followed(ordered(), ordered(1), ordered(2, status=status(ME))) == ([MOVE, *CLEARS], "")
 
 
+@pytest.mark.parametrize(("unfinished", "state"), [({"web"}, "moving"), (set(), "done")])
+def test_it_is_done_only_once_the_whole_group_runs_here(unfinished: set[str], state: str) -> None:
+    view = dataclasses.replace(THERE, unfinished=frozenset(unfinished))
+    started = ordered(1, pacemaker=view, last_roles={"eip": "started"})
+    assert followed(ordered(), started)[1].startswith(state)
+
+
 def test_the_lease_is_renewed_for_as_long_as_a_database_stops() -> None:
     stopping = dataclasses.replace(THERE, running_on={}, under_way=True)
     later = (ordered(now, pacemaker=stopping, chances=UNKNOWN) for now in range(1, 31))

@@ -31,7 +31,7 @@ CAUSES = (
 PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
 QUORUM_MODES = ("unknown", "two_node", "majority", "device")
 RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
-ORDER_STATES = ("seen", "moving", "failed")
+ORDER_STATES = ("seen", "moving", "done", "failed")
 
 MAX_NODES = 16
 MAX_PUBLIC_IPS = 16

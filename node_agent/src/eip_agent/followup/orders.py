@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0
+_FIRST = ("failed", "moving", "seen", "done")
 _NO = "Pacemaker would not run it there"
 _KNOWN_SECONDS = 5.0
 """An order may end while this node has no way to AWS: a move would then stop a healthy service."""
@@ -64,14 +65,20 @@ class Orders:
                 self._tell(followed, "failed", why)
         # A report has room for one. A failure ends its order, which makes room for the next.
         before, known = self.progress, (each.progress for each in self._followed.values())
-        self.progress = min(known, key=lambda each: each.state != "failed", default=None)
+        self.progress = min(known, key=lambda each: _FIRST.index(each.state), default=None)
         return self.progress != before
 
     def _follow(self, s: Sight, address: AddressStatus, followed: _Followed) -> str:
         """One step; gives the reason if the order cannot be carried out."""
         resource, state = address.resource, resource_state(s, address.resource)
-        if s.pacemaker.under_way or state in ("starting", "started"):
+        is_done = (
+            state == "started" and s.pacemaker.tops.get(resource) not in s.pacemaker.unfinished
+        )
+        if s.pacemaker.under_way or state == "starting" or is_done:
             followed.busy_at = s.now
+        if is_done:
+            self._tell(followed, "done", "it runs here")
+            return ""
         why_not = _why_not_now(s, followed.seen_at)
         if not why_not and not followed.top:
             followed.top = s.pacemaker.tops.get(resource, resource)
@@ -86,7 +93,7 @@ class Orders:
         if s.now - followed.busy_at >= _IDLE_SECONDS:
             quorum = "" if s.pacemaker.quorate else ", and has no quorum"
             return why_not or f"Pacemaker has done nothing for {_IDLE_SECONDS:.0f} s{quorum}"
-        is_due = s.now - followed.asked_at >= _RENEW_SECONDS and state != "started"
+        is_due = s.now - followed.asked_at >= _RENEW_SECONDS
         return self._move(s, resource, followed) if is_due and not why_not else ""
 
     def _lift(self, s: Sight, top: str) -> str:
@@ -104,7 +111,7 @@ class Orders:
         """Prefers this node and bans the old one: infinite stickiness beats any preference."""
         if followed.asked_at == NEVER:
             followed.busy_at = s.now
-            self._tell(followed, "moving", "Pacemaker is asked to move it")
+        self._tell(followed, "moving", "Pacemaker is asked to move it")
         lease = ["--resource", followed.top, "--lifetime", f"PT{LEASE_SECONDS}S", "--node"]
         # `--move` bans only where it still runs, and what it depends on may be stopping there.
         for node in sorted(followed.banned):
@@ -115,11 +122,13 @@ class Orders:
 
     def _take_back(self, s: Sight, followed: _Followed) -> None:
         """Ends the lease early. By node, or Pacemaker would drop an operator's bans as well."""
-        if followed.progress.state == "moving":
+        if followed.asked_at > NEVER and followed.progress.state != "failed":
             for node in (*sorted(followed.banned), s.node_name):
                 self._run(["--clear", "--resource", followed.top, "--node", node])
 
     def _tell(self, followed: _Followed, state: str, detail: str) -> None:
+        if state == followed.progress.state:
+            return
         order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
         followed.progress = OrderProgress(order, state, printable)
         self._say("The operator's order goes on", order=order, state=state, detail=printable)

@@ -29,6 +29,7 @@ class PacemakerView:
     `incomplete` names those of which a part runs here and no other part starts, and what such a
     resource is once it has stayed so: `started` or `stopped`. Until then it is `starting`.
     `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
+    `unfinished`: the groups among `tops` that do not run here as a whole.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     """
 
@@ -49,6 +50,7 @@ class PacemakerView:
     failing: tuple[str, ...] = ()
     incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
     under_way: bool = False
+    unfinished: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 

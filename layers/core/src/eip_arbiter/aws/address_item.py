@@ -94,6 +94,7 @@ def from_order(order: Order) -> dict[str, Any]:
         key.ORDER_TARGET: order.target,
         key.ORDER_UNTIL: order.until_ms,
         "f": order.force,
+        "h": order.holder,
         "at": order.issued_at_ms,
     }
     return raw
@@ -106,6 +107,7 @@ def _to_order(raw: Mapping[str, Any] | None) -> Order | None:
         id=raw[key.ORDER_ID],
         target=raw[key.ORDER_TARGET],
         force=raw["f"],
+        holder=raw.get("h", ""),
         issued_at_ms=raw["at"],
         until_ms=raw[key.ORDER_UNTIL],
     )

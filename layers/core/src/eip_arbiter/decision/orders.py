@@ -1,6 +1,6 @@
 """What speaks against an operator's order, and when it is over: one sentence for each reason.
 
-An order moves nothing by itself, so its end has nothing to undo.
+An order moves nothing by itself. Where it fails, the other rules bring the address back.
 """
 
 from __future__ import annotations
@@ -42,12 +42,24 @@ def ended(case: Case, order: Order) -> str | None:
     if target is None:
         return f"{order.target} is gone"
     seconds = (case.now_ms - order.issued_at_ms) / 1000
-    if is_served(case, target):
+    # Only its agent knows of the members of the group that have no address.
+    progress = target.report.order if target.report else None
+    if is_served(case, target) and (progress is None or progress.state == "done"):
         return f"{SERVED} {target.name} after {seconds:.1f} s"
     if case.now_ms >= order.until_ms:
         return f"{target.name} does not serve after {seconds:.0f} s"
     why = _in_vain(case, order, target)
     return f"{target.name} {why}" if why else None
+
+
+def way_back(case: Case, order: Order) -> Order | None:
+    """What follows an order that failed after its grant in a pause, where only orders move."""
+    has_moved = any(address.holder == order.target for address in case.group)
+    is_paused = case.now_ms < case.snapshot.paused_until_ms
+    if not (has_moved and is_paused) or order.holder in ("", order.target):
+        return None
+    until_ms = case.now_ms + order.until_ms - order.issued_at_ms
+    return Order(f"{order.id[:58]}-back", order.holder, False, case.now_ms, until_ms)
 
 
 def _in_vain(case: Case, order: Order, target: Node) -> str | None:

@@ -69,7 +69,11 @@ def r020_order(case: Case) -> Decision | None:
     if order is None:
         return None
     if ended := orders.ended(case, order):
-        note = Note("R020", f"order {order.id} ends: {ended}", (), case.address.answers, None)
+        sentence = f"order {order.id} ends: {ended}"
+        back = None if ended.startswith(orders.SERVED) else orders.way_back(case, order)
+        if back:
+            sentence += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"
+        note = Note("R020", sentence, (), case.address.answers, back)
         return note if case.address.order is order else None
     # Two calls at once could land in either order.
     if case.preferred is None or case.is_moving_in_time:

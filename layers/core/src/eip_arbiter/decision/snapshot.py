@@ -155,6 +155,7 @@ class Order:
 
     The target's agent has Pacemaker start the service there, and while the order stands the
     target's claim wins. With `force` the agent first lifts the target's failures, bans and standby.
+    `holder` is who had the address then.
     """
 
     id: str
@@ -162,6 +163,7 @@ class Order:
     force: bool
     issued_at_ms: int
     until_ms: int
+    holder: str = ""
 
     @property
     def mark(self) -> str:

@@ -77,9 +77,8 @@ def order(
     wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
     wish = _Wish.read(arbiter, fields)
     case = wish.case
-    wanted = Order(
-        order_id, wish.target.instance_id, wish.force, case.now_ms, case.now_ms + ORDER_MS
-    )
+    times = case.now_ms, case.now_ms + ORDER_MS
+    wanted = Order(order_id, wish.target.instance_id, wish.force, *times, case.address.holder or "")
     if not _is_known(case, wanted):
         _refuse_order(wish, holder)
         _ask_ec2(arbiter, wish)

@@ -75,7 +75,7 @@ def _doing(snapshot: Snapshot, resource: str, order: Order) -> str:
     name = target.name if target else order.target
     if progress is None:
         return f"{name} has yet to read the order"
-    if progress.state != "moving":
+    if progress.state == "seen":
         return f"{name} asks its Pacemaker whether it could run {resource}"
     states = {node.name: claims.state_on(node, resource) for node in snapshot.nodes.values()}
     seen = ", ".join(f"{state} on {node}" for node, state in sorted(states.items()))
