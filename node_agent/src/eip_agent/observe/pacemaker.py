@@ -173,8 +173,15 @@ def _with_resources(
         if roles[name] in _LATER:
             roles[name], incomplete[name] = "starting", _LATER[roles[name]]
         running_on[name] = frozenset(node for node, role in by_node.items() if role == "started")
+    unfinished = frozenset(
+        name
+        for top in root.iterfind("resources/group")
+        if (name := top.get("id", "")) in tops.values()
+        and state_on(node_name, ways_in(top, name), root) != "started"
+    )
     return dataclasses.replace(
         view,
+        unfinished=unfinished,
         roles=roles,
         running_on=running_on,
         tops=tops,
