@@ -82,10 +82,7 @@ def _round(state: State, up: tuple[int, ...], runs: tuple[int, ...]) -> State:
     lost = tuple(int(number not in up) for number in range(1, len(state.lives) + 1))
     for _ in range(2):
         for number in up:
-            address = state.item.address
-            target = address.order.target if address.order else 0
-            held = address.holder and address.holder in (number, target)
-            awaiting = number in runs and not held
+            awaiting = number in runs and state.item.address.holder != number
             said = saying(state, number, lost, runs=number in runs, awaiting=awaiting)
             state = _run(invoke.recorded(state, number, Sent(said, 0)))
     return state if _is_well(state, runs) else after_a_tick(state)

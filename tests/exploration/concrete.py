@@ -87,8 +87,13 @@ def _state(said: Said) -> str:
     return "starting" if said.awaiting else "started"
 
 
+def _order(order: Order) -> shape.Order:
+    """Given just before its tick, so that a claim of the same tick is newer."""
+    issued_at_ms = _ago(world.ORDER_TICKS - order.left) - 1
+    return shape.Order("ops-1", instance(order.target), False, issued_at_ms, _ago(-order.left))
+
+
 def _address(address: Address) -> shape.Address:
-    order = address.order
     return shape.Address(
         resource="eip",
         allocation_id=ALLOCATION,
@@ -100,8 +105,7 @@ def _address(address: Address) -> shape.Address:
         interface_id=f"eni-{address.interface}" if address.interface else None,
         deadline_ms=_ago(-address.deadline),
         changed_at_ms=_ago(address.changed),
-        order=order
-        and shape.Order("ops-1", instance(order.target), order.force, NOW, _ago(-order.left)),
+        order=address.order and _order(address.order),
         answers={instance(n): Answer(SPLIT, MAX_COUNTER, 0, NOW) for n in address.refused},
         recent_moves_ms=(NOW,) * address.moves,
     )
@@ -113,7 +117,7 @@ def abstract(address: shape.Address) -> Address:
     order = None
     if ordered:
         left = max(ordered.until_ms - NOW, 0) // world.TICK_MS
-        order = Order(number_of(ordered.target), ordered.force, left)
+        order = Order(number_of(ordered.target), left)
     return Address(
         holder=number_of(address.holder),
         moving=address.phase is shape.Phase.MOVING,

@@ -23,36 +23,31 @@ ANSWER_TICKS = POLICY.answer_ms // TICK_MS
 
 
 def of_decision(item: Item, call: Call) -> str | None:
-    """I3: no grant without a fresh claim, or an order. I9: no order ends before it is done."""
+    """I3: no grant without a fresh claim. I9: no order ends before it is done."""
     before, after = item.address, call.address
     if after is None:
         return None
-    if call.granted and call.rule != "R020":
+    if call.granted:
         known = item.known[after.holder - 1]
         if not claims(known) or not is_fresh(known):
             return f"I3: {call.rule} grants n{after.holder}, which does not freshly claim"
         holder = item.known[before.holder - 1] if before.holder else None
         if call.rule == "R070" and holder and holder.age - known.age - known.late < ANSWER_TICKS:
             return f"I2: R070 by words of n{after.holder} from before n{before.holder} was silent"
-    return _ended_early(item, call, before, after)
+    return _ended_early(item, before, after)
 
 
-def _ended_early(item: Item, call: Call, before: Address, after: Address) -> str | None:
-    """An order ends once its target claims; or, where it never did, with a grant to who does.
-
-    One that is not carried out yet ends where its target is not heard of any more, or EC2
-    says that it goes.
-    """
+def _ended_early(item: Item, before: Address, after: Address) -> str | None:
+    """An order stands until it expires, its target serves, or its target cannot serve."""
     order = before.order
     if order is None or after.order or not order.left:
         return None
-    carried_out = before.holder == order.target
-    now_with = after.holder if call.granted else order.target
-    if carried_out and claims(item.known[now_with - 1]):
-        return None
     target = item.known[order.target - 1]
-    if not carried_out and not order.force and (target.ec2 or not is_fresh(target)):
-        return None  # its target could not serve, which the order's end says
+    runs = claims(target) and not target.said.awaiting
+    serves = runs and before.holder == order.target and not before.moving
+    outvoted = any(_alone_quorate(item, n, order.target) for n in range(1, len(item.known) + 1))
+    if serves or outvoted or target.ec2 == GOES or not is_fresh(target):
+        return None
     return f"I9: the order to n{order.target} ends before it was carried out"
 
 
@@ -98,12 +93,11 @@ def _alone_quorate(item: Item, claimant: int, holder: int) -> bool:
 
 
 def _i3(item: Item, before: Address, after: Address, call: Call) -> str | None:
-    """The newest word of who gets it is a claim, or an operator ordered it."""
+    """The newest word of who gets it is a claim, even where an operator ordered it."""
     if not call.granted:
         return None
-    if call.rule == "R020":
-        ordered = before.order is not None and before.order.target == after.holder
-        return None if ordered else f"I3: R020 moves it to n{after.holder}, which nobody ordered"
+    if call.rule == "R020" and not (before.order and before.order.target == after.holder):
+        return f"I3: R020 moves it to n{after.holder}, which nobody ordered"
     if claims(item.known[after.holder - 1]):
         return None
     return f"I3: {call.rule} gives it to n{after.holder}, which has stopped meanwhile"
@@ -117,12 +111,8 @@ def _i4(item: Item, call: Call) -> str | None:
 
 
 def _i9(before: Address, after: Address, call: Call) -> str | None:
-    """Only the rule of orders ends an order that stands and was not carried out."""
-    pinned = after.order and before.holder == after.order.target
-    if pinned and call.granted and after.holder != before.holder:
-        return f"I9: {call.rule} moves it off n{before.holder}, to which an order pins it"
-    over = before.order and (before.holder == before.order.target or not before.order.left)
-    if before.order and not after.order and call.rule != "R020" and not over:
+    """Only the rule of orders ends an order, and never by a grant."""
+    if before.order and not after.order and (call.rule != "R020" or call.granted):
         return f"I9: {call.rule} overwrites the order to n{before.order.target}"
     return None
 

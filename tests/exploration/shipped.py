@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 from eip_arbiter import decision
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import Address as ShippedAddress
 from eip_arbiter.decision.snapshot import HistoryEntry, Node, Snapshot
@@ -51,13 +50,12 @@ PLANS: list[tuple[Call, Item]] = []
 _PLAN_OF: dict[Call, int] = {}
 _DECIDED: dict[Item, int] = {}
 _CONTINUED: dict[tuple[int, Answers], Call] = {}
-_FIT: dict[tuple[Item, int], bool] = {}
 
 
 def forget() -> None:
     """Before another set of rules is explored."""
     PLANS.clear()
-    for memory in (_PLAN_OF, _DECIDED, _CONTINUED, _FIT):
+    for memory in (_PLAN_OF, _DECIDED, _CONTINUED):
         memory.clear()
 
 
@@ -80,17 +78,6 @@ def continued(plan: int, answers: Answers) -> Call:
     found = _CONTINUED.get((plan, answers))
     if found is None:
         found = _CONTINUED[plan, answers] = _run(PLANS[plan][1], answers)
-    return found
-
-
-def is_fit(item: Item, target: int) -> bool:
-    """Whether the operator may send the address there without force."""
-    found = _FIT.get((item, target))
-    if found is None:
-        snapshot = concrete.snapshot(item)
-        case = Case(snapshot, snapshot.addresses["eip"], world.POLICY, concrete.NOW)
-        found = case.unfit(snapshot.nodes[concrete.instance(target)]) is None
-        _FIT[item, target] = found
     return found
 
 
@@ -195,6 +182,9 @@ class _Ports:
         interface = concrete.number_of(interface_id)
         self._answer(Call("associate", self._rule, interface=interface))
         return "eipassoc-1"
+
+    def dry_run(self, allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+        raise UnaskedError(allocation_id)
 
     def disassociate(self, association_id: str) -> None:
         raise UnaskedError(association_id)  # No move lasts a minute here.

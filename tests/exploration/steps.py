@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import product
 
-from exploration import conditions, invoke, shipped
+from exploration import conditions, invoke
 from exploration.world import (
     BACK,
     FOR_CAP,
@@ -183,15 +183,11 @@ def _operator_steps(state: State, limits: Limits) -> Iterator[Step]:
     if not budget.orders or item.address.order:
         return
     for target in range(1, limits.nodes + 1):
-        if item.address.holder == target and not item.address.moving:
-            continue
-        force = not shipped.is_fit(item, target)
-        order = Order(target, force, ORDER_TICKS)
+        order = Order(target, ORDER_TICKS)
         ordered = item._replace(address=item.address._replace(order=order))
         left = budget._replace(orders=budget.orders - 1)
         accepted = invoke.written(state, ordered)._replace(budget=left)
-        how = "forces" if force else "orders"
-        yield from _invoked(accepted, f"an operator {how} a failover to n{target}", limits)
+        yield from _invoked(accepted, f"an operator orders a failover to n{target}", limits)
 
 
 def with_life(state: State, number: int, life: int) -> State:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from exploration import planted
+from exploration import planted, shipped
 from exploration.search import explore
 from exploration.world import Budget, Limits
 
@@ -20,14 +20,16 @@ def test_no_state_within_reach_breaks_an_invariant() -> None:
     assert not found.violation, "\n".join([found.violation, *found.trace])
     assert found.states > 10_000, "the world has become smaller than it was"
     assert {"R020", "R031", "R060", "R061", "R070", "R072"} <= found.rules
+    assert any(call.rule == "R020" and call.granted for call, _ in shipped.PLANS)
 
 
 BUGS = {
     "commit_without_reports": (QUIET, 5),
     "stale_answer_counts": (Budget(), 3),
     "call_before_commit": (Budget(), 3),
+    "order_needs_no_claim": (Budget(), 1),
 }
-"""One of the store, one of the rules and one of the move: the search sees each kind."""
+"""One each of the store, the rules, the move and orders: the search sees each kind."""
 
 
 @pytest.mark.parametrize("name", BUGS)

@@ -74,7 +74,6 @@ class Order(NamedTuple):
     """An operator's order and the ticks until it expires."""
 
     target: int
-    force: bool
     left: int
 
 
