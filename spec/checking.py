@@ -23,6 +23,7 @@ class Run:
     name: str
     invocations: int = 1
     orders: int = 0
+    moves: int = 0
     pauses: int = 0
     late: int = 0
     going: int = 0
@@ -37,6 +38,7 @@ class Run:
         bounds = {
             "INVOCATIONS": self.invocations,
             "ORDERS": self.orders,
+            "MOVES": self.moves,
             "PAUSES": self.pauses,
             "LATE": self.late,
             "GOING": self.going,
@@ -61,6 +63,7 @@ SHORT = (
     Run("two invocations at once", invocations=2),
     Run("an operator's order", orders=1),
     Run("late reports, late calls of EC2", late=1),
+    Run("a move by hand", moves=1),
     Run("a pause", pauses=1),
     Run("an instance goes away, one side is quorate", going=1, quorum=1),
     Run("three nodes", nodes=3),
@@ -78,10 +81,11 @@ LONG = (
     Run("an instance goes away", going=1, terms=3),
     Run("one side alone is quorate", quorum=1, terms=3),
     *SHORT[3:],
+    Run("it ends well: a move by hand", moves=1, live=True),
     Run("it ends well: an order and a pause", orders=1, pauses=1, terms=1, live=True),
     Run("it ends well: an order, late things", orders=1, late=1, terms=1, live=True),
 )
-"""Four minutes altogether, the longest 43 s."""
+"""Some minutes altogether."""
 
 
 def check(runs: tuple[Run, ...]) -> Iterator[tuple[str, bool]]:

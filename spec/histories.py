@@ -17,19 +17,17 @@ NOBODY = "nobody"
 EVERY_RESOURCE = "*"
 TAKEN_OUT, RENAMED, ADDED = "taken_out", "renamed", "added"
 """What EC2's tags changed, in place of a rule."""
+BY_HAND = "move"
 
 _GOING = ("shutting-down", "stopping", "stopped", "terminated")
 _RUNS = ("started", "starting")
 _PACEMAKER_RUNS = ("online", "standby", "maintenance", "pending")
 
 _SAYS = {
-    "grant": re.compile(
-        r"(?:order (?P<order>\S+) ends: .*; )?(?P<who>\S+) gets \S+ \(.*?\) "
-        r"under term (?P<term>\d+): (?P<why>.*)"
-    ),
+    "grant": re.compile(r"(?P<who>\S+) gets \S+ \(.*?\) under term (?P<term>\d+): (?P<why>.*)"),
     "R072": re.compile(r"(?P<who>\S+) keeps .*?, so (?P<whom>\S+)'s claim"),
     "R999": re.compile(r"the challenge of (?P<who>\S+) is over"),
-    "R020": re.compile(r"order (?P<order>\S+) ends: (?:(?P<whom>\S+) claims )?"),
+    "R020": re.compile(r"order (?P<order>\S+) ends: (?:served by (?P<whom>\S+) )?"),
     "R031": re.compile(
         r"\S+ \(.*?\) is (?:being moved to|on) (?P<who>\S+) under term (?P<term>\d+)"
     ),
@@ -37,13 +35,11 @@ _SAYS = {
         r"order (?P<order>\S+) is accepted: \S+ \(.*?\) "
         r"from (?P<whom>[^\s,;]+) to (?P<who>[^\s,;]+)"
     ),
-    "cancel": re.compile(
-        r"order (?P<order>\S+) is cancelled, a \w+ of \S+ \(.*?\) to (?P<who>[^\s,;]+)"
-    ),
+    "cancel": re.compile(r"order (?P<order>\S+) ends: "),
     "pause": re.compile(r".* is paused for (?P<minutes>\d+) min"),
 }
 _WHY = {
-    "R020": re.compile(r".*\(order (?P<order>[^\s)]+)\)"),
+    "R020": re.compile(r"an operator ordered it \(order (?P<order>[^\s)]+)\)"),
     "R050": re.compile(r"nobody held it"),
     "R060": re.compile(r"EC2 says that (?P<whom>\S+) is"),
     "R061": re.compile(
@@ -53,6 +49,7 @@ _WHY = {
     "R071": re.compile(r".*, (?P<whom>\S+) is cut off"),
     "R073": re.compile(r"the rest of its group has left (?P<whom>[^\s;]+)"),
     "R080": re.compile(r"(?P<whom>\S+) holds it"),
+    BY_HAND: re.compile(r"by hand"),
 }
 _TAGS = {
     TAKEN_OUT: re.compile(r"(?P<who>\S+) \(i-\w+\) (?:lost its tag|is tagged \S+): it has no say "),

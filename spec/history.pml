@@ -13,6 +13,8 @@
 #define must(e) (e)
 #define limit   30000
 #define leads(n) (c_expr { row[now.at][RULE] } == R073)
+#define by_hand  (c_expr { row[now.at][RULE] } == move)
+#define preferred(n) (target == n || c_expr { row[now.at][MAY] & FOLLOW_GROUP })
 #include "protocol.pml"
 
 mtype = { begins, taken_out };           /* an address's first row; its holder lost its tag */
@@ -21,7 +23,7 @@ c_decl {
 /* The columns: -1 is what the line does not say. From WORDS on each node has the words that it can
    have said, and what else is known of it, as bits. */
 enum { RULE, TERM, WHO, WHOM, ORDER, MAY, WORDS };
-enum { EXPIRE = 1, END_PAUSE = 2, HAVE_BEGUN_BEFORE = 4 };
+enum { FOLLOW_GROUP = 1, END_PAUSE = 2, HAVE_BEGUN_BEFORE = 4 };
 enum { CLAIM = 1, RELEASE = 2, UNKNOWN = 4, SILENCE = 8, GO = 16, PREDATE = 32, BE_STALE = 64,
        BE_ABSENT = 128 };
 static int (*row)[WORDS + NODES + 1];
@@ -56,13 +58,13 @@ static void tell(int what, int k, int a, int b, int c, int d, int e)
 
 int   at;                                /* the row that comes next */
 byte  nodes;                             /* how many this address ever had */
-mtype rule;  byte who;  short mine;  bool ends;         /* the step, as an arbiter has it */
+mtype rule;  byte who;  short mine;                     /* the step, as an arbiter has it */
 byte  of_whom, from_whom;  short its_order;             /* ... and as its line tells it */
 
 /* An export begins anywhere: whatever was before its first line. */
 #define held_by(n)    :: n <= nodes -> holder = n
 #define refused_by(n) :: n <= nodes -> refused = n
-#define ordered_to(n) :: n <= nodes -> target = n
+#define ordered_to(n) :: n <= nodes -> target = n; number = column(ORDER)
 inline begin() {
     nodes = column(WHO); term = column(TERM);
     holder = NOBODY; refused = NOBODY; paused = false; order_ends();
@@ -71,11 +73,7 @@ inline begin() {
         if :: skip EACH(held_by) fi;
         if :: skip EACH(refused_by) fi;
         if :: skip :: paused = true fi;
-        if
-        :: skip
-        :: order = failover; number = column(ORDER); if EACH(ordered_to) fi
-        :: order = switchover; number = column(ORDER); if EACH(ordered_to) fi
-        fi
+        if :: skip EACH(ordered_to) fi
     :: else
     fi
 }
@@ -83,7 +81,6 @@ inline begin() {
 /* What time can have brought since the line before, which leaves no line. */
 #define leaves(n) :: holder == n && can(n, BE_ABSENT) -> holder = NOBODY
 inline time_passes() {
-    if :: skip :: order && may(EXPIRE) -> vain = true fi;
     if :: skip :: paused && may(END_PAUSE) -> paused = false fi;
     if :: skip :: refused = NOBODY fi;
     if :: skip EACH(leaves) fi
@@ -109,14 +106,14 @@ inline reports_say() {
 
 /* Any step that could come next, whatever its line should be. Those of operators are only tried
    where their line is there. */
-#define asked_for(n) :: n <= nodes && (is(failover) || (is(switchover) && holder && holder != n)) \
+#define asked_for(n) :: n <= nodes && (is(failover) || is(switchover)) \
                         && fits(WHO, n) -> rule = column(RULE); who = n
 #define is_verb (rule == failover || rule == switchover || rule == cancel || rule == pause \
                  || rule == resume)
 inline any_step() {
     if
     EACH(asked_for)
-    :: is(cancel) && order -> rule = cancel; who = target
+    :: is(cancel) && target -> rule = cancel; who = target
     :: is(pause) || is(resume) || is(taken_out) || (is(R031) && holder) -> rule = column(RULE)
     :: column(RULE) >= R999 && column(RULE) <= R020 && !is(R031) -> decide()
     fi;
@@ -126,7 +123,7 @@ inline its_line() {
     of_whom = (rule == R031 || rule == R072 || rule == R999 || rule == taken_out
                -> holder : who);
     from_whom = (rule == R072 -> who : holder);
-    its_order = (is_verb && rule != cancel -> column(ORDER) : (ends || rule == cancel || rule == R020 -> number : 0))
+    its_order = (is_verb && rule != cancel -> column(ORDER) : (rule == cancel || rule == R020 -> number : 0))
 }
 #define is_the_line (is(rule) && fits(TERM, mine) && fits(WHO, of_whom) && fits(WHOM, from_whom) \
                      && fits(ORDER, its_order))
@@ -135,7 +132,7 @@ inline its_line() {
 inline settles() {
     moving = false; overdue = false; recorded_on = holder; placed = true;
     only = 0; EACH(nothing_of)
-    rule = 0; who = 0; mine = 0; ends = false; of_whom = 0; from_whom = 0; its_order = 0
+    rule = 0; who = 0; mine = 0; of_whom = 0; from_whom = 0; its_order = 0
 }
 
 active proctype history() {
@@ -144,7 +141,7 @@ active proctype history() {
     :: is(0) -> c_code { printf("ACCEPTED\n"); }; assert(false)
     :: atomic { is(begins) -> begin(); at++ }
     :: atomic { !is(0) && !is(begins) ->
-        c_code { tell(0, now.at, now.holder, now.term, now.order, now.target, now.paused); };
+        c_code { tell(0, now.at, now.holder, now.term, now.number, now.target, now.paused); };
         time_passes();
         reports_say();
         any_step();

@@ -17,6 +17,7 @@
 #endif
 #ifndef TERMS
 #define ORDERS  1
+#define MOVES   1         /* by hand */
 #define PAUSES  1
 #define LATE    1
 #define INVOCATIONS 2
@@ -29,21 +30,24 @@
 #ifndef must             /* history.pml: a step that breaks it is none; here: no such step is taken */
 #define must(e) assert(e)
 #define limit   (calm -> TERMS + 5 : TERMS)
+#define by_hand (!calm && moves < MOVES)
+/* The model has one address. In a history, the rest of its group may lead it or carry its order. */
+#define leads(n)     false
+#define preferred(n) (target == n)
 #endif
 
 /* What a node's newest word amounts to. `claim`: Pacemaker runs or starts the resource there.
    `misses`: a claim that adds "but the address is not here". `release`: stopped, failed, unhealthy.
    `unknown`: no reading, so neither. `silence` is the clock's word: no claim in the time allowed. */
 mtype = { claim, misses, release, unknown, silence };
-mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R073, R080, R999 };    /* the rules */
+mtype = { R020, R031, R050, R060, R061, R070, R071, R072, R073, R080, move, R999 };    /* the rules */
 mtype = { failover, switchover, cancel, pause, resume };                 /* an operator's verbs */
 
 /* ---- The state item: each write is conditional, each read is of all of it ---- */
 byte  holder = 1;  short term = 1;              /* the grant in force */
 bool  moving, overdue;                   /* its move is under way; its deadline has passed */
 byte  recorded_on = 1;                   /* where EC2 had it at the last settlement */
-mtype order;  byte target; short number; /* an operator's order that stands (0: none), its number */
-bool  vain;                              /* it expired, or Pacemaker does not follow */
+byte  target;  short number;             /* the node that an order prefers, and that order */
 bool  paused;
 byte  refused;                           /* whose claim was refused as a split-brain */
 mtype word[NODES + 1] = silence;         /* each node's newest word */
@@ -62,7 +66,7 @@ bool  newer, later;                      /* newer, by (incarnation, seq), than w
 byte  only;                              /* the node whose side alone is quorate, if there is one */
 byte  ec2 = 1;                           /* where EC2 has the address */
 byte  late_to;                           /* a call that lands after its client gave up */
-short orders, pauses;
+short orders, pauses, moves;
 bool  calm;  byte home;                  /* faults have stopped; Pacemaker runs it there */
 mtype truth[NODES + 1];                  /* what each node says then; `silence`: it is dead */
 
@@ -80,44 +84,36 @@ bool  placed = true;                     /* EC2 had the address at the holder in
 #define gave_up    (word[holder] == release)
 #endif
 #define answers    (holder && claims(holder))
-#define would_move(n) (counts(n) && (!holder || going[holder] || gave_up \
-                       || word[holder] == silence || (answers && only == n)))
 #define or_counts(n)  || counts(n)
-#define or_moves(n)   || would_move(n)
 #define waiting    (false EACH(or_counts))        /* a healthy node claims it, in vain so far */
-#define goes_away  (false EACH(or_moves))
 
 #define in_time    (moving && !overdue)           /* its call may be under way */
-#define room(n)    (!moving || overdue)
-#define carried_out (target == holder && !moving && claims(holder))
-#define over       (order && (vain || carried_out))
-#ifdef BUG_PIN                           /* an order does not pin the address */
-#define pinned     false
-#else
-#define pinned     (order == failover && target == holder && !over)
-#endif
-/* The model has one address. In a history, the rest of its group may have gone to any node. */
-#ifndef leads
-#define leads(n)   false
-#endif
-/* A pause holds back all but what an order is about, and a group that is on its way. */
-#define may_grant(n) ((!paused || leads(n) || (order && target == n)) && !pinned && term < limit)
+#define room       (!in_time && term < limit)
+/* A pause holds back all but an operator, and a group that is on its way. */
+#define may_grant(n) (room && (!paused || leads(n)))
 
 /* ---- The rules: which step an invocation that reads this state may take ---- */
-#define step(r, n) rule = r; who = n; ends = over && r != R020 && !paused
+#define step(r, n) rule = r; who = n
+#ifdef BUG_AHEAD                         /* an order sends the address ahead of the service */
+#define R020_for(n) (n != holder)
+#else
+#define R020_for(n) (n != holder && claims(n) && after[n])
+#endif
 #ifdef BUG_CLAIM                         /* a grant without a claim */
 #define R070_for(n) (n != holder && word[holder] == silence)
 #else
 #define R070_for(n) (counts(n) && word[holder] == silence)
 #endif
 #define rules_for(n) \
- :: may_grant(n) && room(n) && counts(n) && !holder                          -> step(R050, n) \
- :: may_grant(n) && room(n) && counts(n) && holder && going[holder]          -> step(R060, n) \
- :: may_grant(n) && room(n) && counts(n) && holder && !going[holder] && gave_up -> step(R061, n) \
- :: may_grant(n) && room(n) && holder && !going[holder] && R070_for(n)          -> step(R070, n) \
- :: may_grant(n) && room(n) && counts(n) && !going[holder] && answers && only == n -> step(R071, n) \
- :: may_grant(n) && room(n) && counts(n) && leads(n)                         -> step(R073, n) \
- :: !paused && !pinned && !moving && counts(n) && !going[holder] && answers \
+ :: room && by_hand && !target                                               -> step(move, n) \
+ :: room && preferred(n) && R020_for(n)                                      -> step(R020, n) \
+ :: may_grant(n) && counts(n) && !holder                                     -> step(R050, n) \
+ :: may_grant(n) && counts(n) && holder && going[holder]                     -> step(R060, n) \
+ :: may_grant(n) && counts(n) && holder && !going[holder] && gave_up         -> step(R061, n) \
+ :: may_grant(n) && holder && !going[holder] && R070_for(n)                  -> step(R070, n) \
+ :: may_grant(n) && counts(n) && !going[holder] && answers && only == n      -> step(R071, n) \
+ :: may_grant(n) && counts(n) && leads(n)                                    -> step(R073, n) \
+ :: !paused && !moving && counts(n) && !going[holder] && answers \
     && only != n && refused != n                                             -> step(R072, n)
 
 inline decide() {
@@ -126,35 +122,26 @@ inline decide() {
     :: may_grant(holder) && !moving && word[holder] == misses && after[holder] -> step(R080, holder)
     :: !paused && !moving && refused && !waiting                             -> step(R999, holder)
     :: moving && overdue                                                     -> step(R031, holder)
-    /* An order: grant it, but never over a call that may be under way ... */
-    :: order == failover && !vain && target != holder && term < limit && !in_time -> step(R020, target)
-    /* ... and end it, but not while that leaves the address with a node that runs nothing. */
-#ifdef BUG_END                           /* an order's end and the next grant are two steps */
-    :: over                                                                  -> step(R020, NOBODY)
-#else
-    :: over && !goes_away && (target != holder || claims(holder) || !waiting) -> step(R020, NOBODY)
-#endif
-    fi;
-    /* When an order ends, nobody is left waiting for an address that its target does not use. */
-    must(rule != R020 || who || target != holder || claims(holder) || !waiting)
+    /* An order is served, or in vain: it moves nothing by itself, so it may end at any moment. */
+    :: target                                                                -> step(R020, NOBODY)
+    fi
 }
 
 #define is_grant (rule == R050 || rule == R060 || rule == R061 || rule == R070 || rule == R071 \
-                  || rule == R073 || rule == R080 || (rule == R020 && who))
+                  || rule == R073 || rule == R080 || rule == move || (rule == R020 && who))
+#define wanted   (rule == move || preferred(who))             /* by an operator */
 
 /* What no commit may do, whatever was read before. It looks at what is in force now. */
 inline check() {
     if
     :: is_grant ->
         must(mine == term + 1);                               /* terms grow, one grant a term */
-        must((rule == R020 -> order == failover && target == who
-                              : word[who] != release && word[who] != unknown && !stale[who]));
+        must(rule == move || (word[who] != release && word[who] != unknown && !stale[who]));
         /* An answering holder keeps it, and so does one of which nothing is known yet. */
-        must(rule == R020 || !holder || holder == who || going[holder] || only == who || leads(who)
+        must(wanted || !holder || holder == who || going[holder] || only == who || leads(who)
              || word[holder] == release || word[holder] == silence);
-        must(rule == R020 || !paused || leads(who) || (order && target == who));
-        must(!in_time);                                       /* two calls at once */
-        must(rule == R020 || ends || order != failover || target != holder || who == holder)
+        must(wanted || !paused || leads(who));
+        must(!in_time)                                        /* two calls at once */
     :: else
     fi
 }
@@ -170,8 +157,7 @@ inline apply() {
     :: is_grant ->
         holder = who; term = mine; moving = true; overdue = false; refused = NOBODY;
         forget_claims();
-        placed = (ec2 == who);
-        if :: ends -> order_ends() :: else fi
+        placed = (ec2 == who)
     :: rule == R031 -> overdue = false
     :: rule == R072 -> refused = who
     :: rule == R999 -> refused = NOBODY
@@ -180,16 +166,15 @@ inline apply() {
 }
 #define not_after(n) after[n] = false;
 inline forget_claims() { EACH(not_after) later = false }
-inline order_ends() { order = 0; target = NOBODY; number = 0; vain = false }
+inline order_ends() { target = NOBODY; number = 0 }
 
 inline put_back() { moving = true; overdue = false; rule = R031 }
 
 /* What an operator's verb makes of it. */
 inline accept(verb, n, its_number) {
     if
-    :: verb == failover || verb == switchover ->
-        order = verb; target = n; number = its_number; vain = false
-    :: verb == cancel -> vain = true         /* like an order that expires, which `world` has */
+    :: verb == failover || verb == switchover -> target = n; number = its_number
+    :: verb == cancel -> order_ends()
     :: verb == pause -> paused = true
     :: verb == resume -> paused = false
     fi
@@ -230,7 +215,7 @@ inline landed(i) {
 
 /* ---- One invocation after the other; two at once ---- */
 proctype arbiter(byte me) {
-    mtype rule; byte who; short mine; bool ends;
+    mtype rule; byte who; short mine;
 idle:
     atomic {                             /* read and decide */
         (me == 0 || runs);               /* whoever is alone is number 0 */
@@ -238,8 +223,11 @@ idle:
         runs = runs || me == 0;
         current[me] = true;
         mine = term + (is_grant -> 1 : 0);
-        if :: holder -> rests_on[me] = 1 << holder :: else fi;
-        if :: who && rule != R020 -> rests_on[me] = rests_on[me] | (1 << who) :: else fi
+        if
+        :: rule == move -> moves++
+        :: rule == R020 && !who
+        :: else -> rests_on[me] = ((1 << holder) | (1 << who)) & ~1
+        fi
     }
     if                                   /* commit */
     :: atomic { !calm -> goto out }      /* it dies */
@@ -247,9 +235,9 @@ idle:
     :: atomic { may_commit(me) -> check(); apply(); landed(me);
         if :: is_grant || rule == R031 :: else -> goto out fi;
         if :: rule != R031 -> rule = 0 :: else fi;
-        ends = false; rests_on[me] = 0; overtaken[me] = false }
+        rests_on[me] = 0; overtaken[me] = false }
     fi;
-move:
+calls:
     if                                   /* have EC2 move it, where the deadline leaves the time */
     :: atomic { !calm -> goto out }      /* it dies, or EC2 fails */
     :: atomic { !mine_still || !in_time -> goto out }
@@ -267,21 +255,18 @@ move:
     :: atomic { !may_settle -> goto out }
     /* Its call ended late and displaced the grant in force, which is then carried out again. */
     :: atomic { !may_settle && holder && ec2 != holder ->
-        who = holder; mine = term; put_back(); wrote(me); goto move }
+        who = holder; mine = term; put_back(); wrote(me); goto calls }
     :: atomic { may_settle -> assert(placed);
         moving = false; overdue = false; recorded_on = who; wrote(me) }
     fi;
 out:
-    atomic { rule = 0; who = 0; mine = 0; ends = false; did[me] = false;
+    atomic { rule = 0; who = 0; mine = 0; did[me] = false;
         runs = runs && me; current[me] = false; overtaken[me] = false; rests_on[me] = 0 }
     goto idle
 }
 
 /* ---- The operator: orders, a pause and its end, each a conditional write ---- */
-#define orders_to(n) :: !calm && orders < ORDERS && (holder != n || moving) -> \
-                        verb = failover; to = n \
-                     :: !calm && orders < ORDERS && holder && holder != n -> \
-                        verb = switchover; to = n
+#define orders_to(n) :: !calm && orders < ORDERS -> verb = failover; to = n
 
 proctype operator() {
     mtype verb; byte to;
@@ -289,6 +274,7 @@ asks:
     atomic {
         if
         EACH(orders_to)
+        :: !calm && target -> verb = cancel
         :: !calm && pauses < PAUSES -> verb = pause
         :: !calm && (paused || pauses < PAUSES) -> verb = resume
         fi;
@@ -298,9 +284,9 @@ asks:
     :: atomic { !current[2] -> refused_to(2) }
     :: atomic { current[2] -> did[2] = true;
         if
-        :: verb == failover || verb == switchover -> orders++
+        :: verb == failover -> orders++
         :: verb == pause -> pauses++
-        :: verb == resume
+        :: else
         fi;
         accept(verb, to, orders);
         landed(2) }
@@ -357,7 +343,6 @@ proctype world() {
 #endif
         :: !calm && from -> from = 0; says = 0; newer = false; later = false      /* it is lost */
         :: moving && !overdue && (!calm || (!did[0] && !did[1])) -> overdue = true
-        :: order && !vain && (!calm || (!in_time && !carried_out)) -> vain = true
         EACH(calm_begins)
         :: late_to -> lands(late_to); late_to = 0
         :: paused && calm -> paused = false; wrote(9)             /* it runs out, or is resumed */

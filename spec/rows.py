@@ -13,7 +13,7 @@ from spec.sections import CLOCKS_MS, Section
 
 UNSAID = -1
 MOST_NODES = 15
-_EXPIRE, _END_PAUSE, _HAVE_BEGUN_BEFORE = 1, 2, 4
+_FOLLOW_GROUP, _END_PAUSE, _HAVE_BEGUN_BEFORE = 1, 2, 4
 _CLAIM, _RELEASE, _UNKNOWN, _SILENCE = 1, 2, 4, 8
 _GO, _PREDATE, _BE_STALE, _BE_ABSENT = 16, 32, 64, 128
 _ANYTHING = _CLAIM | _RELEASE | _UNKNOWN | _SILENCE | _GO
@@ -41,23 +41,25 @@ class Row:
     base: int
 
 
-def rows_of(section: Section, stale: Mapping[int, frozenset[str]]) -> list[Row]:
+def rows_of(section: Section, stale: Mapping[int, frozenset[str]], of_group: set[int]) -> list[Row]:
     """The rows of one address.
 
     Args:
         section: its lines in order.
         stale: by a line's number, the nodes whose report is older than one known before it.
+        of_group: the numbers of the grants whose order is written at another address.
 
     Raises:
         NoHistoryError: more nodes are named than the model can have.
     """
-    return _Section(section, stale).rows()
+    return _Section(section, stale, of_group).rows()
 
 
 @dataclass
 class _Section:
     section: Section
     stale: Mapping[int, frozenset[str]]
+    of_group: set[int]
     granted_ms: int = 0
     paused_until_ms: int = 0
     orders: dict[str, int] = field(default_factory=dict)
@@ -71,7 +73,7 @@ class _Section:
     def _begins(self, names: _Names, first: Line) -> Row:
         before = first.term - (first.kind == "grant")
         known = before == 0 or first.rule == ADDED
-        mentions = [n for n in self.section if "order" in n.says]
+        mentions = [n for n in self.section if "order" in n.says and n.number not in self.of_group]
         for line in mentions:
             self.orders.setdefault(line.says["order"], len(self.orders) + 1)
         stood = bool(mentions) and mentions[0].rule not in ("failover", "switchover")
@@ -91,15 +93,13 @@ class _Section:
     def _row(self, names: _Names, base: int, line: Line) -> Row:
         says = line.says
         who, whom = (names.number(line, says.get(name)) for name in ("who", "whom"))
-        order = self.orders[says["order"]] if "order" in says else UNSAID
+        follows = line.number in self.of_group
+        order = self.orders[says["order"]] if "order" in says and not follows else UNSAID
         if line.rule == "R050":
             whom = 0
         if line.rule == "R020" and line.kind == "note":
             who = 0
-        elif line.kind == "grant" and "why" in says and "order" not in says:
-            order = 0
-        claimed = line.rule == "R020" and "whom" in says
-        may = _EXPIRE * (not claimed)
+        may = _FOLLOW_GROUP * follows
         may |= _END_PAUSE * (line.at_ms + CLOCKS_MS >= self.paused_until_ms)
         words = tuple(self._words(line, name, names) for name in names.known)
         if line.kind == "grant":
@@ -196,3 +196,14 @@ def stale_reports(lines: Sequence[Line]) -> dict[int, frozenset[str]]:
         found[line.number] = frozenset(old)
         newest = {n: max(r.number, newest.get(n, ())) for n, r in line.evidence.items()}
     return found
+
+
+def grants_of_group(lines: Sequence[Line]) -> set[int]:
+    """The numbers of the grants by another address's order: a group has one for all of them."""
+    about = [line for line in lines if "order" in line.says]
+    written = {(n.cluster, n.says["order"]): n.resource for n in about if n.kind == "note"}
+    return {
+        n.number
+        for n in about
+        if n.kind == "grant" and written.get((n.cluster, n.says["order"])) not in (None, n.resource)
+    }

@@ -9,14 +9,14 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
 
-from spec.histories import ADDED, EVERY_RESOURCE, RENAMED, TAKEN_OUT, Line
+from spec.histories import ADDED, BY_HAND, EVERY_RESOURCE, RENAMED, TAKEN_OUT, Line
 
 CLOCKS_MS = 2_000
 """So far apart may the clocks of two Lambda environments be."""
 REQUEST_MS = 10_000
 """A pause has the time of its request; it is in the state up to so much later."""
 RULES = ("R020", "R031", "R050", "R060", "R061", "R070", "R071", "R072", "R073", "R080", "R999")
-VERBS = ("failover", "switchover", "cancel", "pause", "resume")
+VERBS = ("failover", "switchover", "cancel", "pause", "resume", BY_HAND)
 STEPS = (*RULES, *VERBS, TAKEN_OUT)
 
 Section = tuple[Line, ...]

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from spec.histories import NOBODY, TAKEN_OUT, Line
-from spec.rows import MOST_NODES, Row, rows_of, stale_reports
+from spec.histories import BY_HAND, NOBODY, TAKEN_OUT, Line
+from spec.rows import MOST_NODES, Row, grants_of_group, rows_of, stale_reports
 from spec.sections import RULES, VERBS, Section, eras, sections
 from spec.spinning import MODEL, ModelError, make, names_of_numbers, need_tools, search
 
@@ -55,7 +55,8 @@ def validate(lines: Sequence[Line]) -> Answer:
     for line, why in _doubled(found):
         return _refused(lines, line, why)
     stale = {k: v for era in eras(lines) for k, v in stale_reports(era).items()}
-    rows = [row for section in found for row in rows_of(section, stale)]
+    of_group = grants_of_group(lines)
+    rows = [row for section in found for row in rows_of(section, stale, of_group)]
     if not rows:
         return Answer(allowed=True, sentence=_all(lines))
     most = max(len(row.nodes) for row in rows)
@@ -95,8 +96,8 @@ def _misformed(lines: Sequence[Line]) -> Iterable[tuple[Line, str]]:
             yield line, f"its sentence has the reason of {reason_of}"
         expected = {"R072": "note", "R999": "note", "R031": "note"}
         kind = expected.get(line.rule, "grant")
-        if re.fullmatch(r"R\d+", line.rule):
-            if line.rule not in RULES:
+        if re.fullmatch(r"R\d+", line.rule) or line.rule == BY_HAND:
+            if line.rule not in (*RULES, BY_HAND):
                 yield line, "no such rule moves an address or leaves a line"
             elif line.kind != kind and (line.rule, line.kind) != ("R020", "note"):
                 yield line, f"{line.rule} leaves a {kind}, not a {line.kind}"
@@ -184,19 +185,18 @@ class _Refused:
         return f"{report.name} ({known})" if report else known
 
     def _state(self, numbers: tuple[int, ...]) -> str:
-        _, holder, term, order, target, paused = numbers
+        _, holder, term, _, target, paused = numbers
         held = f"{self._node(holder)} holds it under term {term + self._row.base}"
-        stands = f", a {self._names[order]} to {self._node(target)} stands" if order else ""
+        stands = f", an order to {self._node(target)} stands" if target else ""
         return f"{held}{stands}{', the cluster is paused' if paused else ''}"
 
     def _step(self, numbers: tuple[int, ...]) -> str:
-        _, number, term, who, _, order = numbers
+        _, number, term, who, *_ = numbers
         rule = self._names[number]
-        if rule in VERBS or rule == TAKEN_OUT:
+        if rule in (*VERBS, TAKEN_OUT) and rule != BY_HAND:
             return f"{rule} of another"
         if rule == "R020" and not who:
             return "R020, the end of its order"
         if rule in ("R031", "R072", "R999"):
             return f"{rule} of {self._node(who)}"
-        ends = " and the end of an order" if order and rule != "R020" else ""
-        return f"{rule} to {self._node(who)} under term {term + self._row.base}{ends}"
+        return f"{rule} to {self._node(who)} under term {term + self._row.base}"

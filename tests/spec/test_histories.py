@@ -69,74 +69,70 @@ HISTORY = (
         "failover",
         "order ops-1 is accepted: 203.0.113.10 (eip) from n2 to n3 by Ann: 'a test'",
     ),
-    line(90.1, 3, "R020", gets("n3", 3, "an operator ordered it (order ops-1)")),
-    line(95, 3, "R020", "order ops-1 ends: n3 claims 203.0.113.10 (eip)", kind="note"),
+    line(91, 3, "R020", gets("n3", 3, "an operator ordered it (order ops-1)")),
+    line(95, 3, "R020", "order ops-1 ends: served by n3 after 5.0 s", kind="note"),
     line(120, 4, "R061", gets("n1", 4, "n3 does not run it")),
 )
 
 
-CANCELLED = (
-    HISTORY[0],
-    line(90, 1, "failover", "order ops-1 is accepted: 203.0.113.10 (eip) from n1 to n2"),
-    line(90.1, 2, "R020", gets("n2", 2, "an operator ordered it (order ops-1)")),
-    line(95, 2, "cancel", "order ops-1 is cancelled, a failover of 203.0.113.10 (eip) to n2"),
-    line(
-        97,
-        3,
-        "R061",
-        "order ops-1 ends: an operator cancelled it, n1 claims 203.0.113.10 (eip); "
-        + gets("n1", 3, "n2 does not run it"),
-    ),
-)
+CANCELLED = line(90.5, 2, "cancel", "order ops-1 ends: it is cancelled (by Ann)")
+BY_HAND = line(91, 3, "move", gets("n3", 3, "by hand (by Ann)"))
+N3_STOPPED = {"i-3": {"node": "n3", "resources": {"eip": "stopped"}, "pacemaker": "online"}}
 
 
 def judged(lines: list[Raw] | tuple[Raw, ...]) -> Answer:
-    return validate(read(json.dumps({"lines": list(lines)})))
+    return validate(read("\n".join(map(json.dumps, lines))))
 
 
 def changed(index: int, **fields: Any) -> list[Raw]:
     return [*HISTORY[:index], HISTORY[index] | fields]
 
 
-def test_an_order_that_is_cancelled_ends_and_moves_nothing_any_more() -> None:
-    assert judged(CANCELLED).allowed
-    before_it_was_carried_out = [CANCELLED[i] for i in (0, 1, 3)]
-    assert judged(before_it_was_carried_out).allowed is False, "its term is that of the grant after"
-    cancelled = CANCELLED[3] | {"term": 1}
-    assert judged([*CANCELLED[:2], cancelled]).allowed
-    refused = judged([*CANCELLED[:2], cancelled, CANCELLED[2]])
-    assert not refused.allowed
-    assert "line 4 of 4" in refused.sentence
-    other = CANCELLED[3]["sentence"].replace("ops-1", "ops-2")
-    assert not judged([*CANCELLED[:3], CANCELLED[3] | {"sentence": other}]).allowed
+def test_an_order_that_is_cancelled_moves_nothing_any_more() -> None:
+    assert judged([*HISTORY[:5], CANCELLED]).allowed
+    assert "line 7 of 7 is no step" in judged([*HISTORY[:5], CANCELLED, HISTORY[5]]).sentence
+
+
+def test_an_order_does_not_bind_the_address_to_its_target() -> None:
+    assert judged([*HISTORY[:6], HISTORY[7]]).allowed
+
+
+def test_one_order_moves_each_address_of_a_group() -> None:
+    second = [HISTORY[number] | {"resource": "vip"} for number in (0, 3, 5)]
+    assert judged(sorted([*HISTORY, *second], key=lambda each: each["at"])).allowed
+    assert not judged(second).allowed
+
+
+def test_only_a_move_by_hand_needs_no_claim() -> None:
+    assert judged([*HISTORY[:4], BY_HAND | {"evidence": N3_STOPPED}]).allowed
+    assert not judged(changed(5, evidence=N3_STOPPED)).allowed
 
 
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_a_history_of_the_simulation_is_a_run_of_the_protocol(seed: int) -> None:
     lines = simulated(seed)
-    answer = validate(read("\n".join(json.dumps(each) for each in lines)))
+    answer = judged(lines)
     assert answer.sentence == f"{len(lines)} lines: each is a step the specification allows"
 
 
 @pytest.mark.parametrize(
-    ("bug", "seed"),
+    "bug",
     [
-        ("commit_without_version", 3),
-        ("commit_without_conditions", 3),
-        ("old_reports_are_taken", 6),
-        ("term_stays", 1),
-        ("claim_from_before_the_grant_counts", 4),
-        ("joining_is_giving_up", 3),
-        ("pause_forgotten", 3),
-        ("order_does_not_pin", 3),
-        ("no_reading_is_a_release", 12),
-        ("split_brain_is_told_each_time", 3),
+        "commit_without_conditions",
+        "term_stays",
+        "claim_from_before_the_grant_counts",
+        "joining_is_giving_up",
+        "order_needs_no_claim",
+        "no_reading_is_a_release",
     ],
 )
-def test_the_history_of_a_planted_bug_is_refused(bug: str, seed: int) -> None:
+def test_the_history_of_a_planted_bug_is_refused(bug: str) -> None:
+    """Which seed shows a bug changes with the simulation, so it takes the first that does.
+
+    Bugs that few seeds show, as a forgotten pause, have a history in `FORGED` instead.
+    """
     with mutants.planted(bug):
-        lines = simulated(seed)
-    assert not judged(lines).allowed
+        assert any(not judged(simulated(seed)).allowed for seed in range(1, 201))
 
 
 def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:
@@ -154,8 +150,8 @@ def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:
         for raw in simulated(6)
     ]
     lines = read(json.dumps({"Items": items}))
-    assert lines[0].version
-    assert lines[0].evidence
+    assert all(each.version for each in lines)
+    assert any(each.evidence for each in lines)
     assert validate(lines).allowed
 
 
@@ -198,11 +194,13 @@ FORGED = {
         line(99, 3, "R090", "203.0.113.10 (eip) is taken off n3", kind="release"),
     ],
     "an order that nobody gave": [*HISTORY[:4], *HISTORY[5:]],
-    "another order ends": changed(6, sentence="order ops-2 ends: n3 claims 203.0.113.10 (eip)"),
-    "a standing order's target loses it": [
-        *HISTORY[:6],
-        line(92, 4, "R061", gets("n1", 4, "n3 does not run it")),
+    "another order ends": changed(6, sentence="order ops-2 ends: served by n3 after 5.0 s"),
+    "another order is cancelled": [
+        *HISTORY[:5],
+        CANCELLED | {"sentence": "order ops-2 ends: it is cancelled"},
     ],
+    "served without the address": [*HISTORY[:5], HISTORY[6] | {"term": 2}],
+    "moved by hand while an order stands": [*HISTORY[:5], BY_HAND],
     "moved while paused": [
         *HISTORY[:3],
         line(45, 0, "pause", "web is paused for 60 min: nothing moves but by order", resource="*"),

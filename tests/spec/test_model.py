@@ -13,7 +13,7 @@ from spec.spinning import MODEL, TOOLS
 
 TWO = Run("two invocations", invocations=2, terms=3)
 ONE = Run("one invocation")
-ORDER = Run("an order", orders=1, terms=3)
+ORDER = Run("an order", orders=1)
 LATE = Run("late reports", late=1)
 LIVE = Run("it ends well", terms=1, live=True)
 BUGS = {
@@ -22,8 +22,7 @@ BUGS = {
     "CLAIM": ONE,
     "SETTLE": TWO,
     "UNKNOWN": ONE,
-    "PIN": ORDER,
-    "END": ORDER,
+    "AHEAD": ORDER,
     "RETRY": ONE,
     "STALE": LATE,
     "ANSWER": LIVE,
@@ -37,7 +36,7 @@ def _tools() -> None:
         needed(tool, there=shutil.which(tool) is not None)
 
 
-@pytest.mark.parametrize("run", [*SHORT[:3], LIVE], ids=lambda run: run.name)
+@pytest.mark.parametrize("run", [*SHORT[:4], LIVE], ids=lambda run: run.name)
 def test_every_state_that_the_protocol_can_reach_is_safe_and_ends_well(run: Run) -> None:
     """`make spec` has all runs, and `make soak` calls it."""
     verdict = run.verdict()
