@@ -96,7 +96,7 @@ QUESTIONS: Mapping[str, Question] = {
         "You order a failover",
         "the service runs on the target, all route tables lead there, and Pacemaker bans no node",
     ),
-    "switchover": Question("You order a switchover", "the same"),
+    "switchover": Question("You move the resource with Pacemaker", "the same"),
     "power_loss": Question("A node loses its power", "the same"),
     "search": Question(
         "Do the dashboard's SEARCH expressions find the metrics?",

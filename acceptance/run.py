@@ -118,12 +118,12 @@ class Run:
         """One of the operator's verbs.
 
         Raises:
-            AcceptanceError: It was refused, or its outcome is not known.
+            AcceptanceError: It was refused, it came to nothing, or its outcome is not known.
         """
         answer: dict[str, Any] = self.invoke(
             "Operate", {"verb": verb, "cluster": CLUSTER, **fields}
         )
-        if answer["outcome"] in {"refused", "unknown"}:
+        if answer["outcome"] in {"refused", "ended", "unknown"}:
             raise AcceptanceError(f"{verb}: {answer['sentence']}")
         return answer
 

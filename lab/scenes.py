@@ -9,7 +9,7 @@ import threading
 import time
 
 from lab.cluster.protocol import AwsCut
-from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
+from lab.site import START_TIMEOUT_SECONDS, fail_over
 from lab.stage import Outcome, Stage
 
 CALM_SECONDS = 11.0
@@ -135,20 +135,13 @@ class Scenes(Stage):
         return outcome
 
     def forced_failover(self) -> Outcome:
-        """An operator orders the address to the other node; Pacemaker follows."""
+        """An operator orders the service to the other node; the address follows."""
         active, standby = self.active()
-        outcome, _ = self.begin(f"forced failover: an operator orders the address to {standby}")
+        outcome, _ = self.begin(f"forced failover: an operator orders the service to {standby}")
         fault = self.timeline.fault(f"invoke Operate: failover to {standby}")
-        payload = {"verb": "failover", "cluster": CLUSTER_ID, "target": standby}
-        answer = self.site.aws.invoke("Operate", payload).result
-        self.expect(outcome, answer["outcome"] == "moved", f"the verb says moved, not {answer}")
+        wrong = fail_over(self.site.aws, standby)
+        self.expect(outcome, not wrong, f"the verb says moved, not: {wrong}")
         self.await_takeover(outcome, standby)
-        self.wait_for(
-            outcome,
-            lambda: self.status()["addresses"][0]["order"] is None,
-            "the order is closed once the target claims",
-            20,
-        )
         self.measure(outcome, fault, fault)
         self.expect_one_move(outcome, fault, standby, "R020")
         self.whole(outcome, standby)

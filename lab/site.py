@@ -95,6 +95,14 @@ def status_of(aws: EmbeddedAws) -> dict[str, Any]:
     raise ClusterError(f"`status` does not answer: {answer}")
 
 
+def fail_over(aws: EmbeddedAws, target: str) -> str:
+    """Orders a failover and waits for its end; gives what went wrong, if anything did."""
+    order = {"verb": "failover", "cluster": CLUSTER_ID, "target": target}
+    while (answer := aws.invoke("Operate", order).result or {}).get("outcome") == "accepted":
+        order["request_id"] = answer["order"]
+    return "" if answer.get("outcome") == "moved" else str(answer.get("sentence", answer))
+
+
 def agent_settings(aws: EmbeddedAws, node: str, **more: str) -> str:
     """An agent's configuration file, as an operator would write it from the stack's outputs."""
     settings = {

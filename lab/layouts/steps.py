@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from lab.cluster.protocol import ClusterError
 from lab.contest.contenders import RESOURCE, EipArbiter
 from lab.real_site import LINK_REST_SECONDS
-from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
+from lab.site import START_TIMEOUT_SECONDS, fail_over
 
 if TYPE_CHECKING:
     from lab.contest.contenders import Contender
@@ -100,12 +100,10 @@ class Year:
         return step
 
     def forced_failover(self) -> Step:
-        """An operator orders the address to the peer."""
+        """An operator orders the service to the peer."""
         with self._step("forced failover") as (step, _, peer):
-            order = {"verb": "failover", "cluster": CLUSTER_ID, "target": peer}
-            answer = self._place.aws.invoke("Operate", order).result
-            if answer.get("outcome") != "moved":
-                step.problems.append(str(answer.get("sentence", answer)))
+            if wrong := fail_over(self._place.aws, peer):
+                step.problems.append(wrong)
             self._await(step, lambda: self._serves_on() == (peer,), f"{peer} serves")
         return step
 

@@ -7,8 +7,10 @@ token + consensus (2.2 times the token) and an election, a lost peer is back 1.3
 
 from __future__ import annotations
 
+import math
 import os
 import random
+import re
 import signal
 import threading
 import time
@@ -227,6 +229,8 @@ class SimulatedCluster:
                 for node in self._nodes.values():
                     for request in node.requests():
                         self._request(node, request)
+                    if now >= node.wanted_until:
+                        node.wanted_on = None
                     if node.stack:
                         self._look_around(node, now)
                 for side in self._sides():
@@ -344,6 +348,8 @@ class SimulatedCluster:
     def _request(self, node: SimulatedNode, arguments: list[str]) -> None:
         """What `crm_resource` was asked for: it holds for the whole side of the node."""
         target = arguments[arguments.index("--node") + 1] if "--node" in arguments else None
+        lease = re.search(r"--lifetime PT(\d+)S", " ".join(arguments))
+        until = time.monotonic() + int(lease[1]) if lease else math.inf
         with self._lock:
             for name in node.members:
                 member = self._nodes[name]
@@ -352,8 +358,8 @@ class SimulatedCluster:
                 elif "--cleanup" in arguments:
                     member.failures.clear()
                 elif "--move" in arguments:
-                    member.wanted_on = target
-                elif "--clear" in arguments:
+                    member.wanted_on, member.wanted_until = target, until
+                elif "--clear" in arguments and target in (None, member.wanted_on):
                     member.wanted_on = None
 
     def _show(self, node: SimulatedNode) -> None:

@@ -75,6 +75,7 @@ class SimulatedNode:
     left: set[str] = field(default_factory=set)
     last_on: str | None = None
     wanted_on: str | None = None
+    wanted_until: float = 0.0
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     starts: int = 0
     foreseen: object = None

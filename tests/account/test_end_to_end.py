@@ -81,9 +81,7 @@ def test_what_is_measured_is_what_this_account_was_told_to_be(whole: Whole) -> N
 def test_the_failovers_really_happened(whole: Whole) -> None:
     journal = whole.account.aws.journal
     arbiter = [m for m in journal.moves() if m.principal in ARBITERS and m.to_instance]
-    orders = [m for m in journal.moves() if m.principal == "Operate" and m.to_instance]
-    assert len(orders) == 1
-    assert len(arbiter) >= 3, "the first start, the switchover and the power loss"
+    assert len(arbiter) >= 4, "the first start, the order, the switchover and the power loss"
     assert whole.account.commands
     texts = [text for _, text in whole.account.commands.carried_out]
     assert sum(text == POWER_LOSS for text in texts) == 1

@@ -125,7 +125,7 @@ SCENES = (
     ),
     Scene(
         "forced failover",
-        (Step(1, "ordered to n2", calm, _fail_over), Step(7, "on n2", on_n2)),
+        (Step(1, "ordered to n2", handed_over, _fail_over), Step(7, "on n2", on_n2)),
     ),
     Scene(
         "holder without AWS",

@@ -47,7 +47,8 @@ def test_the_demo_tells_its_story_and_ends_well(tmp_path: Path) -> None:
     assert told["forced failover"]["rule"] == "R020"
     assert told["planned stop"]["term"] < told["power loss"]["term"]
     forced = [line for line in done.stdout.partition("forced failover:")[2].splitlines() if line]
-    # The address moves at once, and a client is answered when the service runs there.
+    # The address follows the claim, and a client is answered when the service runs there.
+    assert told["forced failover"]["claim_seconds"] is not None
     answered = [seconds(line) for line in forced if re.search("answered by n[12]$", line)]
     assert answered
     assert min(answered) >= told["forced failover"]["started_seconds"] - 0.01
