@@ -115,6 +115,7 @@ def test_a_history_of_the_simulation_is_a_run_of_the_protocol(seed: int) -> None
     assert answer.sentence == f"{len(lines)} lines: each is a step the specification allows"
 
 
+@pytest.mark.timeout(400)
 @pytest.mark.parametrize(
     "bug",
     [
