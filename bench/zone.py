@@ -62,6 +62,10 @@ class Ec2:
             self.now_ms += pause_ms
         raise MoveFailedError("RequestLimitExceeded", "Request limit exceeded.", refused=True)
 
+    def dry_run(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+        """Refuses nothing."""
+        return None
+
     def disassociate(self, association_id: str) -> None:
         """Has a limit of its own."""
         del association_id
