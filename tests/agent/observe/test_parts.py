@@ -43,6 +43,7 @@ def test_of_a_group_those_members_count_that_pacemaker_means_to_run(
 ) -> None:
     view = built(f"<group id='eip'>{members}</group>")
     assert (view.roles["eip"], view.incomplete.get("eip")) == (state, in_the_end)
+    assert bool(view.unfinished) == (state != "started")
 
 
 def test_a_group_with_a_disabled_member_is_started_where_the_others_run() -> None:
