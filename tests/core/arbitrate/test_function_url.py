@@ -97,7 +97,9 @@ def test_nobody_speaks_for_a_node_but_itself(cluster: Cluster, principal: str) -
     assert ("RejectedReports", "Stack", "eip-arbiter", 1) in metrics(last(cluster))
 
 
-@pytest.mark.parametrize("body", [{}, {"schema_version": 1}, {"schema_version": 99}])
+@pytest.mark.parametrize(
+    "body", [{}, {"schema_version": 1}, {"schema_version": 2}, {"schema_version": 99}]
+)
 def test_what_is_no_report_is_refused_with_its_reason(
     cluster: Cluster, body: dict[str, Any]
 ) -> None:

@@ -15,7 +15,9 @@ from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Prob
 
 _T = TypeVar("_T")
 
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
+"""Stays as it is when a version adds a property: see "Versions" in docs/design.md."""
+
 DETAIL_TYPE = "Node Report"
 
 CAUSES = (
@@ -184,10 +186,7 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("malformed", "the report is not a JSON object")
     version = detail.get("schema_version")
     if version != SCHEMA_VERSION or isinstance(version, bool):
-        raise ReportRejected(
-            "schema_version",
-            f"schema_version is not {SCHEMA_VERSION}: this reader is older or newer",
-        )
+        raise ReportRejected("schema_version", _other_version(version))
     p = Problems()
     report = NodeReport(
         cluster_id=p.text("cluster_id", detail.get("cluster_id"), NAME),
@@ -218,6 +217,15 @@ def parse_report(detail: Any) -> NodeReport:
     if p.found:
         raise ReportRejected("malformed", "; ".join(p.found[:8]))
     return report
+
+
+def _other_version(version: Any) -> str:
+    if version == 1:
+        return (
+            "this agent is too old for the stack: pause the cluster, then upgrade eip-agent "
+            "on all its nodes; see 'Update from 0.2' in docs/deploying.md"
+        )
+    return f"schema_version is not {SCHEMA_VERSION}: install the agent of the stack's version"
 
 
 def _pacemaker(p: Problems, value: Any) -> Pacemaker:
