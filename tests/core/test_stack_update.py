@@ -12,6 +12,8 @@ from core.harness import Cluster
 from core.local import Local
 from core.observed import Invocations
 from eip_arbiter.decision.snapshot import Phase
+from eip_contract.state_item import from_attribute, to_attribute
+from simulation.versions import newer_item
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.intrinsics import TemplateError
@@ -114,6 +116,16 @@ def test_a_move_that_the_old_version_began_is_resumed_by_the_new_one(
     assert cluster.world.holder() == "n2"
     assert [m.operation for m in cluster.moves(since)] == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]
+
+
+def test_a_stack_that_was_rolled_back_reads_what_the_newer_one_wrote(
+    cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    newer = newer_item(from_attribute({"M": cluster.item()}))
+    local.dynamodb.put_item(TableName=cluster.table_name, Item=to_attribute(newer)["M"])
+    local.hear(local.n1_dies(cluster))
+    assert cluster.world.holder() == "n2"
 
 
 def test_an_environment_of_the_old_version_takes_nothing_new(

@@ -20,6 +20,7 @@ from eip_arbiter.watch.watching import Watch as WatchFunction
 from eip_contract.report import NodeReport, ReportRejected
 from eip_contract.state_item import ClusterStatus
 
+from simulation import versions
 from simulation.clock import EPOCH_SECONDS, Loop
 from simulation.ec2 import ModelEc2
 from simulation.invocation import Invocation, Killed, ServiceError
@@ -94,6 +95,7 @@ class Region:
         self.metadata_lag_seconds = 0.0
         self.calm_from = float("inf")
         self.has_url = False
+        self.newer = ""
         self.move_seconds = (0.2, 0.9)
         self.calm_seconds = Settings().calm_seconds
         self._number = 0
@@ -190,9 +192,16 @@ class Region:
         known = self._statuses.get(cluster_id)
         if known and (known[0] is snapshot or (not consistent and self.rng.random() < STALE_READS)):
             return known[1]
-        status = None if snapshot is None else to_status(snapshot)
+        status = None if snapshot is None else self._as_status(snapshot)
         self._statuses[cluster_id] = (snapshot, status)
         return status
+
+    def _as_status(self, snapshot: Snapshot) -> ClusterStatus:
+        is_newer = self.newer == versions.STACK
+        return versions.from_newer_stack(snapshot) if is_newer else to_status(snapshot)
+
+    def _as_read(self, report: NodeReport) -> NodeReport:
+        return versions.from_newer_agents(report) if self.newer == versions.AGENTS else report
 
     def deliver(self, report: NodeReport) -> None:
         """A report comes in now, whatever the weather."""
@@ -204,7 +213,7 @@ class Region:
         stamp = self._stamp()
 
         def handle() -> None:
-            self.arbiter.on_report(report, stamp)
+            self.arbiter.on_report(self._as_read(report), stamp)
 
         if report.instance_id in self._held:
             self._held[report.instance_id].append(handle)
@@ -224,14 +233,14 @@ class Region:
 
         def handle() -> Snapshot | None:
             try:
-                return self.arbiter.on_report(report, at_ms)
+                return self.arbiter.on_report(self._as_read(report), at_ms)
             except ReportRejected as rejected:
                 self.arbiter.telemetry.rejected(rejected.reason, str(rejected))
                 return self.store.read(report.cluster_id) if rejected.reason == "doubled" else None
 
         def done(answer: Any, _invocation: Invocation) -> None:
             is_state = isinstance(answer, Snapshot)
-            self.loop.at(0.01, lambda: answered(to_status(answer) if is_state else None))
+            self.loop.at(0.01, lambda: answered(self._as_status(answer) if is_state else None))
 
         self.loop.at(self.rng.uniform(0.01, 0.05), lambda: self.call(handle, done))
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from eip_agent.settings import Settings
 from eip_arbiter.decision.policy import Policy
 
+from simulation import versions
 from simulation.faults import (
     AIMED,
     LASTING,
@@ -54,6 +55,9 @@ OVERLAY = 0.2
 CRASHES = 0.25
 """In so many runs Pacemaker crashes as well."""
 
+MIXED_VERSIONS = 0.125
+"""In so many runs the stack is of a newer version, or some agents are."""
+
 START_SECONDS = (60.0, 60.0, LEAST_START_SECONDS)
 """The resource's start timeout: the documented one, and that of older installations."""
 
@@ -75,6 +79,7 @@ class Setup:
     node is not there yet. `skews`: by how much the clocks of Lambda's environments are off.
     `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
     `lasting`: a few faults begin and stay, and EC2 takes a second for a move.
+    `newer`: which part is of the next version, if any.
     """
 
     seed: int
@@ -101,10 +106,18 @@ class Setup:
     overlay: Overlay | None = None
     group: bool = False
     lasting: bool = False
+    newer: str = ""
 
 
 def make_setup(seed: int) -> Setup:
     """What this seed stands for."""
+    setup, dice = _of_one_version(seed), random.Random(f"{seed} versions")
+    if dice.random() < MIXED_VERSIONS:
+        return replace(setup, newer=dice.choice((versions.STACK, versions.AGENTS)))
+    return setup
+
+
+def _of_one_version(seed: int) -> Setup:
     if random.Random(f"{seed} lasts").random() < LASTING_RUNS:
         return lasting_setup(seed)
     setup = _with_elastic_ips(seed)

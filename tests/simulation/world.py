@@ -189,6 +189,7 @@ class World:
         if setup.lasting:
             self.region.move_seconds = (0.5, 1.5)
         self.region.has_url = setup.second_way
+        self.region.newer = setup.newer
         self.region.calm_seconds = setup.calm_seconds
         if setup.public_ways:
             self.region.ec2.told = PublicWays(self.clusters, setup.seed).landed

@@ -38,6 +38,7 @@ ORDER_STATES = ("seen", "moving", "done", "failed")
 MAX_NODES = 16
 MAX_PUBLIC_IPS = 16
 MAX_RESOURCES = 8
+MAX_PROPERTIES = 32  # of one object: room for what later versions add
 MAX_DURATION_MS = 10 * 365 * 86_400_000
 MIN_PROMISE_MS, MAX_PROMISE_MS = 100, 300_000
 
@@ -229,7 +230,7 @@ def _other_version(version: Any) -> str:
 
 
 def _pacemaker(p: Problems, value: Any) -> Pacemaker:
-    raw = p.mapping("pacemaker", value, 32)
+    raw = p.mapping("pacemaker", value, MAX_PROPERTIES)
     dc = raw.get("dc")
     return Pacemaker(
         state=p.choice("pacemaker.state", raw.get("state"), PACEMAKER_STATES),
@@ -244,7 +245,7 @@ def _suspects(p: Problems, value: Any) -> tuple[Suspect, ...]:
     suspects = []
     for i, entry in enumerate(p.sequence("suspects", value, MAX_NODES)):
         where = f"suspects[{i}]"
-        raw = p.mapping(where, entry, 8)
+        raw = p.mapping(where, entry, MAX_PROPERTIES)
         suspects.append(
             Suspect(
                 node_name=p.text(f"{where}.node_name", raw.get("node_name"), NAME),
@@ -263,7 +264,7 @@ def _resources(p: Problems, value: Any) -> dict[str, ResourceState]:
 
 
 def _resource(p: Problems, where: str, value: Any) -> ResourceState:
-    raw = p.mapping(where, value, 8)
+    raw = p.mapping(where, value, MAX_PROPERTIES)
 
     def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
@@ -280,7 +281,7 @@ def _resource(p: Problems, where: str, value: Any) -> ResourceState:
 
 
 def _failing(p: Problems, value: Any) -> tuple[str, ...]:
-    raw = p.mapping("health", value, 8)
+    raw = p.mapping("health", value, MAX_PROPERTIES)
     failing = p.texts("health.failing", raw.get("failing"), TEXT, MAX_RESOURCES)
     if p.flag("health.ok", raw.get("ok")) == bool(failing):
         p.add("health", "ok and failing contradict each other")
@@ -294,7 +295,7 @@ def _public_ips(p: Problems, value: Any) -> tuple[str, ...] | None:
 def _order(p: Problems, value: Any) -> OrderProgress | None:
     if value is None:
         return None
-    raw = p.mapping("order", value, 8)
+    raw = p.mapping("order", value, MAX_PROPERTIES)
     return OrderProgress(
         id=p.text("order.id", raw.get("id"), NAME),
         state=p.choice("order.state", raw.get("state"), ORDER_STATES),

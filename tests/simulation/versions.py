@@ -1,0 +1,46 @@
+"""A neighboring version: today's code, with fields that the shipped readers do not know."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from eip_arbiter.aws.state_item import from_snapshot
+from eip_arbiter.decision.snapshot import Snapshot
+from eip_contract import state_item as key
+from eip_contract.report import NodeReport, parse_report
+
+STACK, AGENTS = "stack", "agents"
+ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}
+
+
+def from_newer_agents(report: NodeReport) -> NodeReport:
+    """What the arbiter reads of a report, if every second node has a newer agent."""
+    if int(report.instance_id[-1], 16) % 2:
+        return report
+    detail = report.to_detail()
+    resources = detail.pop("resources")
+    suspects = [_with_more(suspect) for suspect in detail["suspects"]]
+    return parse_report(_with_more(detail) | {"resources": _each(resources), "suspects": suspects})
+
+
+def from_newer_stack(snapshot: Snapshot) -> key.ClusterStatus:
+    """What a node reads of the state that a newer stack wrote."""
+    return key.read_plain(newer_item(from_snapshot(snapshot)))
+
+
+def newer_item(item: Mapping[str, Any]) -> dict[str, Any]:
+    """A plain state item with unknown keys, also in each node, report and address."""
+    parts = (key.MEMBERS, key.REPORTS, key.ADDRESSES)
+    return {**item, **ADDED, **{part: _each(item[part]) for part in parts}}
+
+
+def _each(records: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: record | ADDED for name, record in records.items()}
+
+
+def _with_more(value: Any) -> Any:
+    """Adds to an object, and to the objects in it."""
+    if not isinstance(value, dict):
+        return value
+    return {name: _with_more(inner) for name, inner in value.items()} | ADDED
