@@ -15,7 +15,7 @@ import gc
 import multiprocessing
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -25,12 +25,12 @@ sys.path[:0] = [str(ROOT / part) for part in PARTS]
 
 from simulation import drifting, mutants, recovery, silence  # noqa: E402 - the path comes first
 from simulation.report import Summary, write_json  # noqa: E402
-from simulation.setup import Setup, make_setup  # noqa: E402
+from simulation.setup import Setup, make_setup, strangers_setup  # noqa: E402
 from simulation.shrink import shrink  # noqa: E402
 from simulation.world import Result, run  # noqa: E402
 
-Changes = Mapping[str, Any]
-"""Fields of a setup that a person chose."""
+Make = Callable[[int], Setup]
+"""Makes the setup of a seed."""
 
 PROGRESS_SECONDS = 10.0
 CHUNK = 8
@@ -52,6 +52,7 @@ def main() -> int:
     parser.add_argument("--recovery", action="store_true", help="after half an hour of trouble")
     parser.add_argument("--silence", action="store_true", help="how long a holder may be silent")
     parser.add_argument("--drift", action="store_true", help="how soon drift is put right")
+    parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
     parser.add_argument("--answer-ms", type=int, help="how docs/timing.md chose it")
     parser.add_argument("--calm-seconds", type=float, help="how docs/cost.md chose them")
     parser.add_argument("--only", default="", help="mutants whose name has this in it")
@@ -66,21 +67,24 @@ def main() -> int:
         return drifting.tell(arguments.seeds, arguments.first, arguments.jobs)
     chosen = {"answer_ms": arguments.answer_ms, "calm_seconds": arguments.calm_seconds}
     changes = {name: value for name, value in chosen.items() if value is not None}
+    make = functools.partial(
+        _setup, strangers_setup if arguments.strangers else make_setup, changes
+    )
     if arguments.timeline:
-        setup = _setup(arguments.first, changes)
+        setup = make(arguments.first)
         result = run(setup, keep_timeline=True)
         print("\n".join(result.timeline))
         print(f"violations: {result.violations or 'none'}")
         return bool(result.violations)
-    return many(arguments, changes)
+    return many(arguments, make)
 
 
-def many(arguments: argparse.Namespace, changes: Changes) -> int:
+def many(arguments: argparse.Namespace, make: Make) -> int:
     """Runs seeds and tells what came of them."""
     began = told = time.monotonic()
     seeds, first = arguments.seeds, arguments.first
     summary = Summary()
-    for result in results(range(first, first + seeds), arguments.jobs, changes):
+    for result in results(range(first, first + seeds), arguments.jobs, make):
         summary.add(result)
         if result.violations:
             print(f"seed {result.setup.seed}: {result.violations[0]}", flush=True)
@@ -100,13 +104,13 @@ def many(arguments: argparse.Namespace, changes: Changes) -> int:
     if arguments.quiet:
         return 1
     broken = min(summary.failed)
-    show(_setup(broken, changes), summary.failed[broken])
+    show(make(broken), summary.failed[broken])
     return 1
 
 
-def results(seeds: range, jobs: int, changes: Changes) -> Iterator[Result]:
+def results(seeds: range, jobs: int, make: Make) -> Iterator[Result]:
     """The results of many seeds, as they come."""
-    play = functools.partial(one, changes=changes)
+    play = functools.partial(one, make=make)
     if jobs <= 1:
         yield from map(play, seeds)
         return
@@ -120,16 +124,17 @@ def _collect_seldom() -> None:
     gc.set_threshold(200_000, 20, 100)
 
 
-def one(seed: int, changes: Changes) -> Result:
+def one(seed: int, make: Make) -> Result:
     """One seed's result; a bug of the simulation itself is told with its seed."""
     try:
-        return run(_setup(seed, changes))
+        return run(make(seed))
     except Exception as error:
         raise RuntimeError(f"seed {seed} could not be run") from error
 
 
-def _setup(seed: int, changes: Changes) -> Setup:
-    return dataclasses.replace(make_setup(seed), **changes)
+def _setup(make: Make, changes: Mapping[str, Any], seed: int) -> Setup:
+    """A seed's setup, with the fields that a person chose."""
+    return dataclasses.replace(make(seed), **changes)
 
 
 def show(setup: Setup, violations: list[str]) -> None:

@@ -10,7 +10,7 @@ import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from simulation import acts, acts_aimed, acts_cluster, acts_region, acts_routes
+from simulation import acts, acts_aimed, acts_cluster, acts_region, acts_routes, strangers
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +191,9 @@ LASTING = (
 )  # fmt: skip
 """What runs with lasting faults draw from."""
 
+BESIDE_STRANGERS = (*["holder_dies"] * 3, "stop_stack", "standby", "reboot", "cut_aws", "partition")
+"""What runs with strangers draw from."""
+
 MEASURED: dict[str, acts.Act] = {"forged_claims": acts_aimed.forged_claims}
 """What the design lets happen, and no run has; `silence` measures it."""
 
@@ -201,6 +204,7 @@ ACTS: dict[str, acts.Act] = {
     **{kind: act for kind, (_, act) in {**ROUTES, **PACEMAKER}.items()},
     **MEASURED,
     "nofailover": acts_region.nofailover,
+    "stranger_boots": strangers.boots,
 }
 
 

@@ -71,6 +71,7 @@ LEAVES_REPORTS_ALONE = (
     "muted_survivor",
     "route_by_hand",
     "table_refused",
+    "stranger_boots",
 )
 """Faults that touch no node's reports; weather is judged apart."""
 

@@ -14,6 +14,7 @@ from eip_arbiter.decision.policy import Policy
 from simulation import versions
 from simulation.faults import (
     AIMED,
+    BESIDE_STRANGERS,
     LASTING,
     OF_PLAIN,
     OUTAGES,
@@ -79,7 +80,8 @@ class Setup:
     node is not there yet. `skews`: by how much the clocks of Lambda's environments are off.
     `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
     `lasting`: a few faults begin and stay, and EC2 takes a second for a move.
-    `newer`: which part is of the next version, if any.
+    `newer`: which part is of the next version, if any. `strangers`: the node names of another
+    Corosync cluster, whose instances have the first cluster's tag.
     """
 
     seed: int
@@ -107,6 +109,7 @@ class Setup:
     group: bool = False
     lasting: bool = False
     newer: str = ""
+    strangers: tuple[str, ...] = ()
 
 
 def make_setup(seed: int) -> Setup:
@@ -291,4 +294,24 @@ def lasting_setup(seed: int) -> Setup:
         second_way=rng.random() < SECOND_WAY,
         group=group,
         lasting=True,
+    )
+
+
+def strangers_setup(seed: int) -> Setup:
+    """One cluster with a lasting fault or none, and instances with its tag that never join it."""
+    rng, setup = random.Random(f"{seed} strangers"), lasting_setup(seed)
+    nodes, end = setup.sizes[0], setup.calm_from - 1.0
+    new_name, namesake, copy = [nodes], [rng.randrange(nodes)], list(range(nodes))
+    strangers = rng.choice((new_name, namesake, copy))
+    events = [("stranger_boots", node) for node in strangers]
+    if rng.random() < 0.75:
+        events.append((rng.choice(BESIDE_STRANGERS), rng.randrange(nodes)))
+    faults = []
+    for kind, node in events:
+        at = rng.uniform(60.0, 100.0) + (0.0 if kind == "stranger_boots" else 20.0)
+        faults.append(Fault(kind, at, end - at, 0, node, rng.random()))
+    return replace(
+        setup,
+        faults=tuple(sorted(faults, key=lambda fault: fault.at)),
+        strangers=tuple(f"n{node + 1}" for node in strangers),
     )

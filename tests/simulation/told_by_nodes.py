@@ -37,7 +37,7 @@ class ToldByNodes(Watch):
             self.check(serving.i11_started_where_granted, node, resource)
         if action == "start" and code:
             self.sayings.failed_at[node.instance_id, resource] = self.now
-        if action == "start" and code == 1:
+        if action == "start" and code == 1 and not self.is_stranger(node):
             self.check(standing_by.hopeless_start_is_told, node, resource)
             self.check(serving.i6_dead_holder_is_replaced, node, resource)
             self.check(serving.i6_what_was_put_here_starts, node, resource)

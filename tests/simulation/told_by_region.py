@@ -9,7 +9,7 @@ from eip_arbiter.decision.snapshot import Address, Snapshot
 from eip_arbiter.ports import Recorded
 from eip_contract.report import NodeReport
 
-from simulation import bounds, evidence, invariants, operators, routing, truth, ways
+from simulation import bounds, evidence, invariants, operators, routing, strangers, truth, ways
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
 from simulation.watch import NEVER, Grant, Heard, Watch
@@ -71,6 +71,7 @@ class ToldByRegion(Watch):
         if after.holder is None:
             self.violate(f"never_with_nobody: {after.rule} took {after.resource} off its holder")
             return
+        self.check(strangers.only_members, old, after)
         self.check(invariants.i2_answering_holder, old, after)
         self.check(invariants.i2_silent_when_claimed, old, after)
         self.check(invariants.i2_undisturbed_holder, old, after)

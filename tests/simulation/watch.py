@@ -156,11 +156,16 @@ class Watch:
 
     def node(self, instance_id: str) -> Node:
         """The node of an instance."""
-        return next(n for c in self.world.clusters for n in c.nodes if n.instance_id == instance_id)
+        clusters = self.world.clusters + self.world.strangers
+        return next(n for c in clusters for n in c.nodes if n.instance_id == instance_id)
 
     def cluster_of(self, node: Node) -> SimulatedCluster:
         """The cluster of a node."""
-        return next(c for c in self.world.clusters if node in c.nodes)
+        return next(c for c in self.world.clusters + self.world.strangers if node in c.nodes)
+
+    def is_stranger(self, node: Node) -> bool:
+        """Whether a node has the tag of a cluster that it is no member of."""
+        return any(node in cluster.nodes for cluster in self.world.strangers)
 
     def is_paused(self, cluster: SimulatedCluster) -> bool:
         """Whether the state says so now, whatever an operator was told."""

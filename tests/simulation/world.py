@@ -7,7 +7,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from eip_arbiter.decision.snapshot import Address
@@ -90,10 +90,14 @@ class SimulatedCluster:
             takes_any = setup.overlay is not None
             facts = NodeFacts(node.instance_id, node.interface_id, ips, takes_any=takes_any)
             world.region.ec2.instances[node.instance_id] = Instance(self.cluster_id, facts)
-        for number, resource in enumerate(resources):
-            allocation_id = self._allocate(world.region, index, number, resource, setup)
+        self._tag(world.region, index, setup)
+
+    def _tag(self, region: Region, index: int, setup: Setup) -> None:
+        """Gives the cluster its addresses."""
+        for number, resource in enumerate(self.nodes[0].resources):
+            allocation_id = self._allocate(region, index, number, resource, setup)
             if setup.later and number:
-                world.region.ec2.untagged.add(allocation_id)
+                region.ec2.untagged.add(allocation_id)
 
     def _allocate(
         self, region: Region, index: int, number: int, resource: str, setup: Setup
@@ -144,6 +148,26 @@ class SimulatedCluster:
             node.agent.links_changed()
 
 
+class Strangers(SimulatedCluster):
+    """A Corosync cluster made from images of the first one; its nodes are off until a fault."""
+
+    def __init__(self, world: World, setup: Setup) -> None:
+        # One node more, for a name that no member has.
+        sizes = (*setup.sizes, setup.sizes[0] + 1)
+        super().__init__(world, len(setup.sizes), replace(setup, sizes=sizes))
+        self.pacemaker.configuration.names = list(setup.strangers)
+
+    def _tag(self, region: Region, _index: int, _setup: Setup) -> None:
+        """They have no addresses of their own, and report for the first cluster."""
+        self.cluster_id, instances = "c1", region.ec2.instances
+        for node in self.nodes:
+            node.cluster_id = self.cluster_id
+            instances[node.instance_id] = Instance(
+                self.cluster_id, instances[node.instance_id].node
+            )
+            region.ec2.untagged.add(node.instance_id)
+
+
 @dataclass
 class Result:
     """What came of a run."""
@@ -184,6 +208,7 @@ class World:
         self.region.set_policy(answer_ms=setup.answer_ms, drift_ms=setup.drift_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
+        self.strangers = [Strangers(self, setup)] if setup.strangers else []
         if setup.overlay:
             self.region.move_routes()
         if setup.lasting:
