@@ -15,7 +15,9 @@ from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Prob
 
 _T = TypeVar("_T")
 
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
+"""Stays as it is when a version adds a property: see "Versions" in docs/design.md."""
+
 DETAIL_TYPE = "Node Report"
 
 CAUSES = (
@@ -36,6 +38,7 @@ ORDER_STATES = ("seen", "moving", "done", "failed")
 MAX_NODES = 16
 MAX_PUBLIC_IPS = 16
 MAX_RESOURCES = 8
+MAX_PROPERTIES = 32  # of one object: room for what later versions add
 MAX_DURATION_MS = 10 * 365 * 86_400_000
 MIN_PROMISE_MS, MAX_PROMISE_MS = 100, 300_000
 
@@ -184,10 +187,7 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("malformed", "the report is not a JSON object")
     version = detail.get("schema_version")
     if version != SCHEMA_VERSION or isinstance(version, bool):
-        raise ReportRejected(
-            "schema_version",
-            f"schema_version is not {SCHEMA_VERSION}: this reader is older or newer",
-        )
+        raise ReportRejected("schema_version", _other_version(version))
     p = Problems()
     report = NodeReport(
         cluster_id=p.text("cluster_id", detail.get("cluster_id"), NAME),
@@ -220,8 +220,17 @@ def parse_report(detail: Any) -> NodeReport:
     return report
 
 
+def _other_version(version: Any) -> str:
+    if version == 1:
+        return (
+            "this agent is too old for the stack: pause the cluster, then upgrade eip-agent "
+            "on all its nodes; see 'Update from 0.2' in docs/deploying.md"
+        )
+    return f"schema_version is not {SCHEMA_VERSION}: install the agent of the stack's version"
+
+
 def _pacemaker(p: Problems, value: Any) -> Pacemaker:
-    raw = p.mapping("pacemaker", value, 32)
+    raw = p.mapping("pacemaker", value, MAX_PROPERTIES)
     dc = raw.get("dc")
     return Pacemaker(
         state=p.choice("pacemaker.state", raw.get("state"), PACEMAKER_STATES),
@@ -236,7 +245,7 @@ def _suspects(p: Problems, value: Any) -> tuple[Suspect, ...]:
     suspects = []
     for i, entry in enumerate(p.sequence("suspects", value, MAX_NODES)):
         where = f"suspects[{i}]"
-        raw = p.mapping(where, entry, 8)
+        raw = p.mapping(where, entry, MAX_PROPERTIES)
         suspects.append(
             Suspect(
                 node_name=p.text(f"{where}.node_name", raw.get("node_name"), NAME),
@@ -255,7 +264,7 @@ def _resources(p: Problems, value: Any) -> dict[str, ResourceState]:
 
 
 def _resource(p: Problems, where: str, value: Any) -> ResourceState:
-    raw = p.mapping(where, value, 8)
+    raw = p.mapping(where, value, MAX_PROPERTIES)
 
     def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
@@ -272,7 +281,7 @@ def _resource(p: Problems, where: str, value: Any) -> ResourceState:
 
 
 def _failing(p: Problems, value: Any) -> tuple[str, ...]:
-    raw = p.mapping("health", value, 8)
+    raw = p.mapping("health", value, MAX_PROPERTIES)
     failing = p.texts("health.failing", raw.get("failing"), TEXT, MAX_RESOURCES)
     if p.flag("health.ok", raw.get("ok")) == bool(failing):
         p.add("health", "ok and failing contradict each other")
@@ -286,7 +295,7 @@ def _public_ips(p: Problems, value: Any) -> tuple[str, ...] | None:
 def _order(p: Problems, value: Any) -> OrderProgress | None:
     if value is None:
         return None
-    raw = p.mapping("order", value, 8)
+    raw = p.mapping("order", value, MAX_PROPERTIES)
     return OrderProgress(
         id=p.text("order.id", raw.get("id"), NAME),
         state=p.choice("order.state", raw.get("state"), ORDER_STATES),
