@@ -674,8 +674,7 @@ Resources:
       AlarmDescription: !Sub >-
         A granted Elastic IP is not on its node: EC2 has not moved it in time. The arbiter tries again with each
         report and each minute. EC2's error is in the log line "was not moved". UnauthorizedOperation means that a
-        tag is missing. For a rate limit or an outage, wait, or move the address by hand and then run failover to
-        the same node.
+        tag is missing. For a rate limit or an outage, wait, or move the address by hand.
         Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#a-move-failed
@@ -722,8 +721,8 @@ Resources:
     Properties:
       AlarmDescription: !Sub >-
         A failover of at least one address would not work now, or not by itself. The notice "Not Ready" and doctor
-        say which one and why: a standby that is silent, unhealthy or refused by EC2, drift, a pause, or a failover
-        order in progress. If there is no data, the watch function does not run: read its log.
+        say which one and why: a standby that is silent, unhealthy or refused by EC2, drift, or a pause.
+        If there is no data, the watch function does not run: read its log.
         Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#a-failover-would-not-work-now

@@ -78,7 +78,7 @@ def _resume(lives: Lives) -> None:
 
 
 def _fail_over(lives: Lives) -> None:
-    lives.local.operate({"verb": "failover", "cluster": lives.cluster.id, "target": "n2"})
+    lives.local.switch_over(lives.cluster)
 
 
 def _refuse(times: int | None = None) -> Callable[[Lives], object]:
@@ -125,7 +125,7 @@ SCENES = (
     ),
     Scene(
         "forced failover",
-        (Step(1, "ordered to n2", calm, _fail_over), Step(7, "on n2", on_n2)),
+        (Step(1, "ordered to n2", on_n2, _fail_over), Step(7, "on n2", on_n2)),
     ),
     Scene(
         "holder without AWS",

@@ -124,7 +124,7 @@ class TestMoving:
     def test_nothing_moves_unless_somebody_says_yes(self, run: Run, web: Cluster) -> None:
         ran = run("failover", web.id)
         assert (ran.status, web.holder) == (2, "n1")
-        assert "n2 would get" in ran.err
+        assert "from n1 to n2" in ran.err
         assert "add --yes --to n2 to do it" in ran.err
         assert "add --yes to do it" in run("failover", web.id, "--to", "n2").err
 
@@ -142,38 +142,30 @@ class TestMoving:
         ran = run("switchover", web.id)
         assert asked == ["Order this switchover?"]
         assert f"Now: {web.public_ip} (eip) is on n1" in ran.err
-        assert "Then: Pacemaker would be asked to move eip to n2" in ran.err
+        assert f"Then: Pacemaker would move {web.public_ip} (eip) from n1 to n2." in ran.err
         assert ran.status == 7
         assert run("status", web.id, "--json").answer["addresses"][0]["order"] is None
-
-    def test_a_failover_that_nobody_needs_is_advised_against(self, run: Run, web: Cluster) -> None:
-        advice = "For planned work use `eip-arbiter switchover`."
-        assert advice in run("failover", web.id, "--dry-run").err
-        assert advice not in run("switchover", web.id, "--dry-run").err
-        web.say(web.report("n1", state="stopped", public_ips=(web.public_ip,)))
-        assert advice not in run("failover", web.id, "--dry-run").err
 
     def test_the_same_line_typed_twice_does_not_move_it_back(self, run: Run, web: Cluster) -> None:
         unnamed = run("failover", web.id, "--yes")
         assert (unnamed.status, "--yes needs --to" in unnamed.err) == (2, True)
-        named = [run("failover", web.id, "--to", "n2", "--yes").status for _ in range(2)]
-        assert (named, web.holder) == ([0, 3], "n2")
+        web.local.switch_over(web)
+        assert (run("failover", web.id, "--to", "n2", "--yes").status, web.holder) == (3, "n2")
 
     def test_the_question_says_what_is_wrong_now_and_what_is_forced(
         self, run: Run, web: Cluster
     ) -> None:
-        web.say(web.stands_by("n2", failing=("disk",)))
+        web.say(web.stands_by("n2", could_run=False, next_node="", why_not="a ban"))
         plain = run("failover", web.id, "--to", "n2", "--dry-run")
-        assert (plain.status, "`--force` would send" in plain.err) == (3, True)
+        assert (plain.status, "`--force` tries" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
-        assert any(line.startswith("Problem: n2 is unhealthy (disk)") for line in forced)
-        assert "Forced, although n2 is unhealthy (disk)." in forced
+        assert any(line.startswith("Problem: ") for line in forced)
+        assert "Forced, although n2 could not run eip, says its Pacemaker: a ban." in forced
 
-    def test_failover_moves_the_address_and_the_history_knows_who(
-        self, run: Run, web: Cluster
-    ) -> None:
-        ran = run("failover", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
+    def test_move_moves_the_address_and_the_history_knows_who(self, run: Run, web: Cluster) -> None:
+        web.say(web.stands_by("n1"))
+        ran = run("move", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
         assert (ran.status, ran.answer["outcome"], web.holder) == (0, "moved", "n2")
         told = run("history", web.id).out
         assert "n1 is on fire" in told
@@ -185,24 +177,25 @@ class TestMoving:
                 time.sleep(0.1)
             time.sleep(3)  # so that a look sees it stand, on a busy machine as well
             web.say(web.stands_by("n1", next_node=None))
+            web.say(web.keeps_claiming("n2", lost=()))
             web.say(web.runs("n2", for_ms=0))
             time.sleep(2.5)
             web.say(web.stands_by("n1"))
 
         nodes = threading.Thread(target=follows)
         nodes.start()
-        ran = run("failover", web.id, "--to", "n2", "--yes", "--wait")
+        ran = run("failover", web.id, "--to", "n2", "--yes")
         nodes.join()
         assert ran.status == 0, ran
-        assert ran.out.startswith(f"done: n2 has {web.public_ip} (eip)")
-        assert "eip started on n1" in ran.err
-        assert "n2 has the address; until all is well: no node has said" in ran.err
+        assert ran.out.startswith("served by n2 after ")
+        assert "n2 has yet to read the order" in ran.err
         assert run("status", web.id).status == 0, "it ends when `status` is ok again"
 
     def test_wait_gives_up_and_says_that_the_order_stands(self, run: Run, web: Cluster) -> None:
-        ran = run("switchover", web.id, "--to", "n2", "--yes", "--wait", "--timeout", "1")
+        ran = run("switchover", web.id, "--to", "n2", "--yes", "--timeout", "1")
         assert ran.status == 6
         assert "still stands" in ran.out
+        assert run("switchover", web.id, "--to", "n2", "--yes", "--no-wait").status == 0
         assert run("cancel", web.id, "--yes").status == 0
         again = run("cancel", web.id, "--yes")
         assert (again.status, "no order stands" in again.err) == (3, True)

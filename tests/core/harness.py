@@ -106,7 +106,9 @@ class Cluster:
         self.local.settle_on_n1(self)
 
     def operate(self, verb: str, **request: Any) -> dict[str, Any]:
-        """The operator's manual invoke; gives what the function answered."""
+        """The operator's manual invoke; gives what the function answered, without waiting."""
+        if verb in ("failover", "switchover"):
+            request.setdefault("wait_seconds", 0)
         answer = self.aws.invoke("Operate", {"verb": verb, "cluster": self.id, **request}).result
         assert isinstance(answer, dict)
         return answer

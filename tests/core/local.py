@@ -148,6 +148,18 @@ class Local:
         self.wait(0.1)
         return operate(self.arbiter, payload, invocation_id)
 
+    def order(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
+        """An operator's order comes in, by default `ops-1`."""
+        request = {"verb": "failover", "cluster": cluster.id, "request_id": "ops-1"}
+        return self.operate({**request, "target": target, **more})
+
+    def switch_over(self, cluster: Cluster, target: str = "n2", **more: Any) -> None:
+        """An order, and all that the nodes report until it is over."""
+        self.order(cluster, target, **more)
+        self.hear(cluster.stands_by(str(cluster.holder)))
+        self.hear(cluster.claims(target, lost=()))
+        self.hear(cluster.runs(target, for_ms=0))
+
     def settle_on_n1(self, cluster: Cluster) -> None:
         """All is well: n1 runs the resource and holds the address under term 1, others stand by.
 

@@ -113,9 +113,7 @@ def test_a_two_node_item_is_one_write_unit_when_calm_after_many_orders(
     before = item_bytes(cluster.item())
     for number in range(REMEMBERED_ORDERS + 1):
         target = f"n{2 - number % 2}"
-        order = {"target": target, "request_id": f"{number}" * 64}
-        local.operate({"verb": "failover", "cluster": cluster.id, **order})
-        local.hear(cluster.runs(target), after_seconds=20)
+        local.switch_over(cluster, target, request_id=f"{number}" * 64)
     assert len(cluster.address.ended_orders) == REMEMBERED_ORDERS
     assert item_bytes(cluster.item()) - before < 150
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
@@ -138,7 +136,6 @@ def test_a_two_node_item_is_one_write_unit_in_an_alarm_with_a_refusal_and_an_ord
         force=True,
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
-        holder=cluster.instance("n1"),
     )
     moves = (local.now_ms,) * local.arbiter.policy.brake_moves
     everything = replace(snapshot.addresses["eip"], order=standing, recent_moves_ms=moves)

@@ -108,9 +108,11 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
         ("failover", {"target": "n2"}),
     ):
         assert cluster.operate(verb, **request)["outcome" if verb != "status" else "cluster"]
+    cluster.say(cluster.keeps_claiming("n2", lost=()))
     cluster.say(cluster.runs("n2"))
-    # A planned stop there, and a start here.
+    # A planned stop there, a move by hand, and a start here.
     cluster.say(cluster.report("n2", cause="release"))
+    assert cluster.operate("move", target="n1")["outcome"] == "moved"
     cluster.say(cluster.claims("n1", lost=()))
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)

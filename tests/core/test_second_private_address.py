@@ -84,20 +84,16 @@ def short(aws: EmbeddedAws, second: Cluster, local: Local) -> Cluster:
 LACKS = "has no private address number 1"
 
 
-@pytest.mark.parametrize("force", [False, True])
-def test_no_failover_is_accepted_where_the_address_can_never_come(
-    short: Cluster, local: Local, *, force: bool
-) -> None:
-    request = {"verb": "failover", "cluster": short.id, "target": "n2", "force": force}
+def test_no_move_is_accepted_where_the_address_can_never_come(short: Cluster, local: Local) -> None:
+    local.hear(short.stands_by("n1"))
     with pytest.raises(RefusedError, match=LACKS):
-        local.operate(request)
-    assert (short.holder, short.address.term) == ("n1", 1)
+        local.operate({"verb": "move", "cluster": short.id, "target": "n2", "force": True})
 
 
 def test_a_switchover_there_is_a_persons_word_that_pacemaker_brings_it_along(
     short: Cluster, local: Local
 ) -> None:
     request = {"verb": "switchover", "cluster": short.id, "holder": "n1", "target": "n2"}
-    with pytest.raises(RefusedError, match=f"n2 {LACKS}; if Pacemaker brings that along"):
+    with pytest.raises(RefusedError, match=f"n2 {LACKS}; `force`"):
         local.operate(request)
     assert local.operate({**request, "force": True})["outcome"] == "accepted"

@@ -160,11 +160,11 @@ def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
     terminal.start(typed[0])
     done = terminal.run("\n".join(block.text for block in typed[1:]))
     assert done.returncode == 0, done.stdout + done.stderr + terminal.log.read_text()
-    status, _, afterwards = done.stdout.partition("\ndone: n2 has ")
+    status, _, afterwards = done.stdout.partition("\nserved by n2 ")
     assert status.startswith("web: ok\n"), done.stdout
     assert re.search(r"\(eip\) +n1 ", status)
     assert re.search(r"^ok +address +n2 holds ", afterwards, re.MULTILINE), done.stdout
-    assert "R061" in afterwards, "the history names the rule by which it followed"
+    assert "R020" in afterwards, "the history names the rule by which it followed"
     assert "pipx install /" in terminal.log.read_text(), "the demo says how to get the command"
     assert changes(terminal.clone) == before, "nothing is left in the clone"
     terminal.interrupt()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 VERBS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume", "acknowledge"),
-        *("history", "plan", "doctor", "reboot", "", None, 7),
+        *("move", "history", "plan", "doctor", "reboot", "", None, 7),
     ]
 )
 
@@ -47,7 +47,9 @@ def order_with_one_fault(draw: st.DrawFn) -> Any:
         "cluster": draw(st.sampled_from(sorted(OF_CLUSTER))),
         "resource": "eip",
         "target": "n2",
-        **({"force": draw(st.booleans())} if verb == "failover" else {"holder": "n1"}),
+        "force": draw(st.booleans()),
+        "holder": "n1",
+        "wait_seconds": 0,
         "request_id": draw(st.sampled_from(["ops-1", "ops-2"])),
         "dry_run": draw(st.booleans()),
         "by": "alice",
@@ -64,6 +66,7 @@ ORDER_FIELDS = {
         ("verb", "cluster", "resource", "target", "holder", "request_id", "by", "reason"), str
     ),
     **dict.fromkeys(("force", "dry_run"), bool),
+    "wait_seconds": int,
 }
 LONGEST_REASON = 1_200
 """A person reads it in a terminal; what was sent is not read back at length."""
@@ -87,7 +90,7 @@ def test_no_request_raises_or_changes_more_than_its_own_cluster(payloads: list[A
             assert len(answer["reason"]) <= LONGEST_REASON, payload
             assert after == before, payload
             assert len(region.ec2.asked) == asked
-        elif payload["verb"] in ("failover", "switchover"):
+        elif payload["verb"] in ("failover", "switchover", "move"):
             # What was not understood was not carried out.
             assert all(type(value) is ORDER_FIELDS.get(name) for name, value in payload.items()), (
                 payload

@@ -15,7 +15,6 @@ from eip_arbiter.decision.snapshot import (
     LastReport,
     Node,
     Order,
-    OrderKind,
     Phase,
 )
 from eip_contract.answer import Answer
@@ -159,7 +158,6 @@ def _order(section: Section, instances: dict[str, str]) -> Order:
         force=section.flag("force", default=False),
         issued_at_ms=NOW - section.ago_ms("issued", "1 s ago"),
         until_ms=NOW - section.ago_ms("until", "in 60 s"),
-        kind=OrderKind(section.text("kind", OrderKind.FAILOVER.value)),
     )
 
 

@@ -75,11 +75,12 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         lambda node, _: node.report.received_at_ms if node.report else 0,
     ),
     "a start without a readable view is no claim": (claims, "UNREAD_START_MS", -1),
-    "an order ends before the address is decided": (
+    "an order waits for a target that cannot take over": (
         orders,
-        "_hopeless",
-        lambda *_: None,
+        "obstacle",
+        lambda *_, **__: None,
     ),
+    "an order ends with its grant": (orders, "is_served", lambda case, node: case.holder is node),
     "a grant need not wait for the end of a move": (Case, "is_moving", property(lambda _: False)),
 }
 

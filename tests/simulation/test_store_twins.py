@@ -15,7 +15,6 @@ from eip_arbiter.decision.snapshot import (
     GOING_INSTANCE,
     HistoryEntry,
     Order,
-    OrderKind,
     Phase,
     Snapshot,
 )
@@ -163,7 +162,7 @@ class Twins:
             rule=rng.choice(("R050", "R070")),
             recent_moves_ms=rng.choice(((), (self.at_ms,))),
             answers=rng.choice(({}, refused(self._instance(1), self.at_ms))),
-            order=rng.choice((None, *self._orders())),
+            order=rng.choice((None, Order("o", self._instance(2), True, self.at_ms, NOW))),
             ended_orders=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )
         rested_on = rng.choice(((), seen(snapshot)))
@@ -178,14 +177,6 @@ class Twins:
         """Lines that wait, of which some wait no longer."""
         waiting = self.old[-1].waiting if self.old else ()
         return [entry.version for entry in waiting if rng.random() < 0.5]
-
-    def _orders(self) -> list[Order]:
-        target = self._instance(2)
-        return [
-            Order("o", target, True, self.at_ms, NOW, kind, holder)
-            for kind in OrderKind
-            for holder in ("", self._instance(1))
-        ]
 
     def settle(self, store: Store, number: int, state: Any) -> Any:
         rng = self._again(state)

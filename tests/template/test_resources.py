@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_arbiter.operate.orders import WAIT_SECONDS
 from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
 from template.translated import EVENTS, properties, rule_for, sample
@@ -56,6 +57,8 @@ class TestFunctions:
         variables = function["Environment"]["Variables"]
         if logical_id == "Watch":
             assert function["Timeout"] < 60, "one look ends before the next one begins"
+        elif logical_id == "Operate":
+            assert function["Timeout"] > WAIT_SECONDS + int(variables["FUNCTION_TIMEOUT_SECONDS"])
         else:
             assert str(function["Timeout"]) == variables["FUNCTION_TIMEOUT_SECONDS"]
 

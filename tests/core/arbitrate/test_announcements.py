@@ -113,11 +113,12 @@ def test_people_are_told_in_one_line_that_says_what_to_type_and_where_to_read_on
     aws: EmbeddedAws, cluster: Cluster, phone: Phone
 ) -> None:
     cluster.settle_on_n1()
-    cluster.operate("failover", target="n2", request_id="ops-1")
+    cluster.say(cluster.stands_by("n1"))
+    cluster.operate("move", target="n2")
     said, typed, runbook = re.split(r" \(Type: | Runbook: ", json.loads(phone("Address Moved")))
     assert said == (
         f"Address Moved, cluster {cluster.id}: n2 gets {cluster.public_ip} (eip) under term 2: "
-        "an operator ordered it (order ops-1)"
+        "by hand"
     )
     options = dict(itertools.pairwise(shlex.split(typed)))
     assert options["--function-name"] == aws.outputs["OperateFunction"]

@@ -77,17 +77,14 @@ def split_brain(cluster: Cluster, local: Local) -> Step:
     return lambda: local.hear(answer)
 
 
-def order(cluster: Cluster) -> dict[str, str]:
-    return {"verb": "failover", "cluster": cluster.id, "target": "n2", "request_id": "ops-1"}
-
-
 def ordered(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
-    return lambda: local.operate(order(cluster))
+    return lambda: local.order(cluster)
 
 
 def order_carried_out(cluster: Cluster, local: Local) -> Step:
     ordered(cluster, local)()
+    local.hear(cluster.claims("n2", lost=()))
     claim = cluster.runs("n2")
     return lambda: local.hear(claim)
 
@@ -117,8 +114,9 @@ def pacemaker_follows_the_order(cluster: Cluster) -> Iterator[Timed]:
     """Both nodes go on; where the order was accepted, Pacemaker moves the resource at last."""
     yield 9, cluster.runs("n1")
     yield 3, cluster.stands_by("n2")
-    if cluster.holder == "n2":
+    if cluster.address.order:
         yield 1, cluster.stands_by("n1")
+        yield 0.1, cluster.claims("n2", lost=())
         yield 0.1, cluster.runs("n2")
 
 
@@ -163,11 +161,11 @@ SCENARIOS = [
     ),
     Scenario(
         "an operator's order",
-        ("GetItem", "UpdateItem", *MOVE[:2], "PutItem", *MOVE[2:]),
+        ("GetItem", "AssociateAddress", *NOTE),
         ordered,
         pacemaker_follows_the_order,
         "n2",
-        unless_crashed_before=2,
+        unless_crashed_before=3,
     ),
     Scenario(
         "an order is carried out",
@@ -196,7 +194,7 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     else:  # There is nothing left to crash: this is what happens without a crash.
         step()
         assert tuple(local.calls.made) == scenario.calls
-        assert cluster.holder == scenario.holder
+        assert cluster.holder == scenario.holder or cluster.address.order
     for seconds, report in scenario.then(cluster):
         local.hear(report, after_seconds=seconds)
 

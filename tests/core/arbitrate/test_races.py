@@ -197,18 +197,18 @@ class Meanwhile:
             happens()
         return association_id
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Any:
-        return self._local.arbiter.floating_ips.locate(allocation_id, after_ms)
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._local.arbiter.floating_ips, name)
 
 
 class TestAnOrderBetweenGrantAndSettlement:
-    def moved_while(self, local: Local, cluster: Cluster, target: str) -> dict[str, Any]:
+    def moved_while(self, local: Local, cluster: Cluster, verb: str, target: str) -> dict[str, Any]:
         """A failover of dead n1 to n2, during which the operator orders it to `target`.
 
         Another node gets it only once the deadline of the move has passed.
         """
         answers = []
-        order = {"verb": "failover", "cluster": cluster.id, "target": target, "force": True}
+        order = {"verb": verb, "cluster": cluster.id, "target": target}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
@@ -217,7 +217,7 @@ class TestAnOrderBetweenGrantAndSettlement:
             answers.append(local.operate(order))
 
         meanwhile = Meanwhile(local, ordered)
-        overtaken = replace(local.arbiter, floating_ips=meanwhile)  # type: ignore[arg-type]
+        overtaken = replace(local.arbiter, floating_ips=meanwhile)
         overtaken.on_report(claim, local.now_ms)
         (answer,) = answers
         return answer
@@ -225,7 +225,7 @@ class TestAnOrderBetweenGrantAndSettlement:
     def test_for_the_same_node_survives_the_settlement(
         self, cluster: Cluster, local: Local
     ) -> None:
-        assert self.moved_while(local, cluster, "n2")["outcome"] == "accepted"
+        assert self.moved_while(local, cluster, "failover", "n2")["outcome"] == "accepted"
         address = cluster.address
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
         assert address.order is not None
@@ -236,13 +236,12 @@ class TestAnOrderBetweenGrantAndSettlement:
     def test_for_another_node_wins_and_the_old_settlement_does_not_undo_it(
         self, cluster: Cluster, local: Local
     ) -> None:
-        assert self.moved_while(local, cluster, "n1")["outcome"] == "moved"
+        assert self.moved_while(local, cluster, "move", "n1")["outcome"] == "moved"
         assert "overtaken" in str(local.told)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
         assert address.association_id == cluster.moves()[-1].association_id
-        assert address.order is not None
 
 
 def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_is_there(
@@ -260,7 +259,7 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
         holders.append(cluster.holder)
 
     moving = Meanwhile(local, untagged, slow=True)
-    replace(local.arbiter, floating_ips=moving).on_report(claim, local.now_ms)  # type: ignore[arg-type]
+    replace(local.arbiter, floating_ips=moving).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
     local.hear(cluster.claims("n2", incarnation=3), after_seconds=60)
@@ -271,7 +270,7 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
 class TestACallThatEndsAfterANewerGrantIsSettled:
     def overtaken(self, local: Local, cluster: Cluster, *, then: Callable[[], object]) -> None:
         """A failover of dead n1 to n2 with a slow call, during which it is ordered back to n1."""
-        order = {"verb": "failover", "cluster": cluster.id, "target": "n1", "force": True}
+        order = {"verb": "move", "cluster": cluster.id, "target": "n1"}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
@@ -281,7 +280,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
             then()
 
         slow = Meanwhile(local, meanwhile, slow=True)
-        arbiter = replace(local.arbiter, floating_ips=slow)  # type: ignore[arg-type]
+        arbiter = replace(local.arbiter, floating_ips=slow)
         arbiter.on_report(claim, local.now_ms)
 
     def test_is_put_right_by_whoever_made_it(
@@ -327,14 +326,14 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
         called, late_one_is_through = threading.Event(), threading.Event()
-        order = {"verb": "failover", "cluster": cluster.id, "target": "n1", "force": True}
+        order = {"verb": "move", "cluster": cluster.id, "target": "n1"}
         answers: list[dict[str, Any]] = []
 
         def waits() -> None:
             called.set()
             assert late_one_is_through.wait(30)
 
-        orders = replace(local.arbiter, floating_ips=Meanwhile(local, waits))  # type: ignore[arg-type]
+        orders = replace(local.arbiter, floating_ips=Meanwhile(local, waits))
         ordering = threading.Thread(
             target=lambda: answers.append(operate(orders, order, "request-1"))
         )
@@ -347,7 +346,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
 
         late = Meanwhile(local, overtakes, slow=True)
         since = aws.journal.now()
-        replace(local.arbiter, floating_ips=late).on_report(claim, local.now_ms)  # type: ignore[arg-type]
+        replace(local.arbiter, floating_ips=late).on_report(claim, local.now_ms)
         assert cluster.world.holder() == "n2", "the late call has taken it away"
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
         assert len(cluster.moves(since)) == 2, "its own call, and the order's"

@@ -99,13 +99,12 @@ class TestAnElasticIpOfTheNodesOwn:
         local.settle_on_n1(cluster)
         own = self.given(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
-        order = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
-        with pytest.raises(RefusedError, match=f"n2 would lose its own Elastic IP {own}; `force`"):
-            local.operate(order)
-        switchover = {**order, "verb": "switchover", "holder": "n1"}
-        with pytest.raises(RefusedError, match=f"own Elastic IP {own}$"):
-            local.operate(switchover)
-        assert local.operate({**order, "force": True})["outcome"] == "moved"
+        local.hear(cluster.stands_by("n1"))
+        for verb in ("move", "failover"):
+            request = {"verb": verb, "cluster": cluster.id, "target": "n2", "dry_run": True}
+            with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; `force`"):
+                local.operate(request)
+            assert local.operate({**request, "force": True})["outcome"] == "would-move"
 
     def test_is_no_matter_on_another_private_address(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
@@ -122,8 +121,7 @@ class TestAnElasticIpOfTheNodesOwn:
         after = cluster.snapshot.nodes[cluster.instance("n2")]
         assert after.own_elastic_ips == {further: own}
         assert after.would_lose(0) is None
-        order = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
-        assert local.operate(order)["outcome"] == "moved"
+        assert local.order(cluster)["outcome"] == "accepted"
 
     def test_is_neither_what_a_subnet_assigned_nor_the_clusters(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local

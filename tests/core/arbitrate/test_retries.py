@@ -61,10 +61,8 @@ class TestOneLostReply:
     def test_of_an_order(self, cluster: Cluster, local: Local, lose: Callable[..., None]) -> None:
         local.settle_on_n1(cluster)
         lose()
-        order = {"verb": "failover", "target": "n2", "request_id": "ops-7"}
-        answer = local.operate({"cluster": cluster.id, **order, **AUTHOR})
-        assert answer["outcome"] == "moved"
-        assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
+        assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
+        assert cluster.address.order is not None
         (accepted,) = told(cluster)
         assert accepted.endswith(" (by alice: kernel update)")
 
@@ -131,7 +129,7 @@ class TestNoReplyAtAll:
         assert "may or may not have been accepted" in answer["sentence"]
         again = local.operate({**order, "request_id": answer["order"]})
         assert again["outcome"] == "accepted"
-        local.hear(cluster.runs("n1"), after_seconds=10)
+        local.hear(cluster.claims("n2", lost=()), after_seconds=10)
         assert (cluster.holder, cluster.address.term) == ("n2", 2)
         (accepted,) = told(cluster)
         assert accepted.endswith(" (by alice: kernel update)")
@@ -140,16 +138,16 @@ class TestNoReplyAtAll:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
+        local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 5})
+        local.hear(local.n1_dies(cluster))
         on: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
         on["operation"] = "UpdateItem"
         aws.faults.set("slow", **on, seconds=0, times=1)
         aws.faults.set("throttle", **on)
-        order = {"verb": "failover", "target": "n2", "request_id": "ops-7"}
-        answer = local.operate({"cluster": cluster.id, **order, **AUTHOR})
-        assert (answer["outcome"], answer["order"]) == ("accepted", "ops-7")
+        assert local.operate({"verb": "resume", "cluster": cluster.id})["outcome"] == "resumed"
         assert "left to the next report" in str(local.told)
         aws.faults.clear()
-        local.hear(cluster.runs("n1"), after_seconds=1)
+        local.hear(cluster.claims("n2"), after_seconds=1)
         assert cluster.world.holder() == "n2"
 
 
@@ -181,8 +179,8 @@ class TestAHistoryThatTakesNoLine:
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
-        order = {"verb": "failover", "target": "n2", "request_id": "ops-7"}
-        assert local.operate({"cluster": cluster.id, **order, **AUTHOR})["outcome"] == "moved"
+        local.order(cluster, **AUTHOR)
+        local.hear(cluster.claims("n2", lost=()))
         assert told(cluster) == []
         grant, accepted, _ = inspection.tell_history({"cluster": cluster.id})["lines"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")

@@ -53,9 +53,9 @@ def test_whoever_is_granted_it_meanwhile_tries_once_and_keeps_its_turn(
     turn_ms = waiting.address.turn_ms
     aws.faults.set("throttle", service="ec2", principal="local", operation=MOVE, times=2)
     local.wait(local.arbiter.policy.retry_ms / 1000)
+    local.hear(waiting.stands_by("n2"))
     local.forget()
-    order = {"verb": "failover", "target": "n1", "force": True, "cluster": waiting.id}
-    assert local.operate(order)["outcome"] == "accepted"
+    local.hear(waiting.claims("n1", lost=()))
     assert local.calls.made.count(MOVE) == 2, "the call, and once more after a pause"
     assert (waiting.holder, waiting.address.turn_ms) == ("n1", turn_ms)
 

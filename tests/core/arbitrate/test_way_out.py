@@ -54,6 +54,9 @@ class Ec2:
     def disassociate(self, association_id: str) -> None:
         self.calls.append(f"off {association_id}")
 
+    def dry_run(self, *_place: str, **_named: str) -> None:
+        raise AssertionError("a move does not rehearse")
+
     def locate(self, _allocation_id: str, after_ms: int = 0) -> Association | None:
         raise AssertionError(after_ms)
 
@@ -151,6 +154,9 @@ class Outage:
     def disassociate(self, association_id: str) -> None:
         self.taken_off += 1
         self.real.disassociate(association_id)
+
+    def dry_run(self, *_place: str, **_named: str) -> None:
+        raise AssertionError("a move does not rehearse")
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         return self.real.locate(allocation_id, after_ms)

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 from builders import (
-    N1,
     N2,
     N3,
     NOW,
@@ -22,7 +21,7 @@ from builders import (
 )
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.readiness import IDLE_MS, brake_is_on, order_works, problems
-from eip_arbiter.decision.snapshot import Address, Node, Order, OrderKind, Phase
+from eip_arbiter.decision.snapshot import Address, Node, Order, Phase
 
 
 def said(
@@ -86,17 +85,9 @@ def test_one_standby_that_could_take_over_is_enough() -> None:
     )
 
 
-@pytest.mark.parametrize(
-    ("changes", "why"),
-    [
-        ({"phase": Phase.MOVING, "deadline_ms": NOW}, "the move of 203.0.113.10 under term 7 is"),
-        ({"order": Order("o-1", N1, False, NOW, NOW + 1)}, "order o-1 pins it to n1"),
-    ],
-)
-def test_what_holds_every_failover_back_is_said_however_fit_the_standby_is(
-    changes: dict[str, Any], why: str
-) -> None:
-    assert said(at=address(**changes)).startswith(why)
+def test_a_stuck_move_is_said_however_fit_the_standby_is() -> None:
+    stuck = address(phase=Phase.MOVING, deadline_ms=NOW)
+    assert said(at=stuck).startswith("the move of 203.0.113.10 under term 7 is")
 
 
 def test_the_flap_brake_holds_back_no_failover_of_a_dead_holder() -> None:
@@ -106,16 +97,15 @@ def test_the_flap_brake_holds_back_no_failover_of_a_dead_holder() -> None:
     assert said(at=braked) == ""
 
 
-def test_a_switchover_that_stands_pins_nothing() -> None:
-    order = Order("o-1", N2, False, NOW, NOW + 1, OrderKind.SWITCHOVER)
+def test_an_order_that_stands_pins_nothing() -> None:
+    order = Order("o-1", N2, False, NOW, NOW + 1)
     assert said(at=address(order=order)) == ""
 
 
 def test_an_order_works_where_only_automatic_moves_are_held_back() -> None:
-    pinned = address(order=Order("o-1", N1, False, NOW, NOW + 1))
-    case = Case(replace(snapshot(at=pinned), paused_until_ms=NOW + 1), pinned, POLICY, NOW)
+    case = Case(replace(snapshot(), paused_until_ms=NOW + 1), address(), POLICY, NOW)
     found = problems(case, {})
-    assert found == ("web is paused", "order o-1 pins it to n1")
+    assert found == ("web is paused",)
     assert order_works(case, found)
     assert order_works(case, ())
     assert not order_works(case, problems(case, {N2: "UnauthorizedOperation"}))

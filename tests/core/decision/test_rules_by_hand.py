@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 from builders import (
-    N1,
     N2,
-    N3,
     NOW,
     address,
     claiming,
@@ -17,146 +14,56 @@ from builders import (
     decided,
     going,
     holding,
-    node,
+    refused,
     snapshot,
     standing_by,
 )
 from core.decision.expected import granted_to, kept, order
 from eip_arbiter.decision.outcome import Grant, Note, Resume
-from eip_arbiter.decision.snapshot import Address, Node, OrderKind, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
 from eip_contract.report import OrderProgress
 
 
 class TestR020Order:
-    def test_a_failover_order_moves_the_address_off_a_healthy_holder(self) -> None:
-        assert granted_to(decided(snapshot(at=address(order=order()))), "R020") == N2
+    """What tests/scenarios/corpus/r020-order.yaml does not say."""
 
-    def test_an_unfit_target_ends_the_order_once_it_could_be_carried_out(self) -> None:
-        cluster = snapshot(holding(), node(2, None), at=address(order=order()))
-        decision = decided(cluster)
-        assert isinstance(decision, Note)
-        assert (decision.rule, decision.order) == ("R020", None)
-        moving: dict[str, Any] = {"phase": Phase.MOVING, "deadline_ms": NOW + 1}
-        waits = snapshot(holding(), node(2, None), at=address(order=order(), **moving))
-        assert kept(decided(waits)) == "R030"
+    def test_a_start_that_was_refused_already_gets_nothing(self) -> None:
+        at = address(order=order(), answers=refused(N2))
+        assert decided(snapshot(holding(), claiming(), at=at)).rule == "R072"
 
-    def test_a_target_that_was_lost_and_has_not_answered_since_gets_nothing(self) -> None:
-        lost = holding(suspects={"n2": 300}, ago_ms=50)
-        at = address(order=order())
-        silent = snapshot(lost, standing_by(2, ago_ms=500), at=at)
-        assert kept(decided(silent)) == "R999", "the order waits for its answer"
-        answers = decided(snapshot(lost, standing_by(2, ago_ms=100), at=at))
-        assert granted_to(answers, "R020") == N2
+    def test_nor_does_a_target_without_the_private_address(self) -> None:
+        at = address(order=order(force=True), private_ip_index=1)
+        assert not isinstance(decided(snapshot(holding(), claiming(), at=at)), Grant)
 
-    def test_the_order_is_not_closed_by_a_claim_from_before_its_grant(self) -> None:
-        at = address(holder=N2, term=8, order=order(), changed_at_ms=NOW - 1_000)
-        before = snapshot(standing_by(1), holding(2, ago_ms=1_001), at=at)
-        assert kept(decided(before)) == "R020"
-        after = decided(snapshot(standing_by(1), holding(2, ago_ms=999), at=at))
-        assert isinstance(after, Note)
-
-    def test_a_target_where_the_address_can_never_come_ends_even_a_forced_order(self) -> None:
-        """It had the private address when the order was accepted."""
-        decision = decided(snapshot(at=address(order=order(force=True), private_ip_index=1)))
-        assert isinstance(decision, Note)
-        assert "n2 has no private address number 1" in decision.sentence
-
-    def test_an_unfit_target_is_granted_with_force(self) -> None:
-        cluster = snapshot(holding(), node(2, None), at=address(order=order(force=True)))
-        assert granted_to(decided(cluster), "R020") == N2
-
-    def test_the_order_pins_the_address_while_the_old_node_still_runs_it(self) -> None:
-        at = address(holder=N2, term=8, order=order())
-        assert kept(decided(snapshot(holding(1), standing_by(2), at=at))) == "R020"
-
-    def test_the_order_ends_when_pacemaker_starts_elsewhere_for_long(self) -> None:
-        at = address(holder=N2, term=8, order=order(), changed_at_ms=NOW - 30_000)
-        elsewhere = claiming(1, lost=(), alarm_ms=29_000, state="started")
-        decision = decided(snapshot(elsewhere, standing_by(2), at=at))
-        assert granted_to(decision, "R061") == N1
-        assert isinstance(decision, Grant)
-        assert decision.ends_order
-        early = replace(at, changed_at_ms=NOW - 29_999)
-        assert kept(decided(snapshot(elsewhere, standing_by(2), at=early))) == "R020"
-
-    def test_a_start_elsewhere_that_holds_pacemaker_up_ends_it_sooner(self) -> None:
-        starts = claiming(1, lost=(), alarm_ms=12_000)
-        at = address(holder=N2, term=8, order=order(), changed_at_ms=NOW - 12_000)
-        decision = decided(snapshot(starts, standing_by(2), at=at))
-        assert granted_to(decision, "R061") == N1
-        assert "Pacemaker does not follow to n2, n1 claims" in decision.sentence
-        early = replace(at, changed_at_ms=NOW - 11_999)
-        assert kept(decided(snapshot(starts, standing_by(2), at=early))) == "R020"
+    def test_an_order_waits_for_a_move_whose_call_may_still_land(self) -> None:
+        at = address(order=order(), phase=Phase.MOVING, deadline_ms=NOW + 1)
+        assert decided(snapshot(holding(), claiming(), at=at)).rule == "R030"
+        late = replace(at, deadline_ms=NOW)
+        assert granted_to(decided(snapshot(holding(), claiming(), at=late)), "R020") == N2
 
     @pytest.mark.parametrize(
         ("target", "why"),
         [
-            (going("terminated", standing_by(2)), "EC2 says that n2 is terminated"),
-            (holding(2, resources={}), "n2 has said nothing of it for 11.0 s"),
-            (
-                standing_by(2, order=OrderProgress("ops-1", "failed", "exit status 1")),
-                "Pacemaker did not follow to n2: exit status 1",
-            ),
+            (going("stopping", standing_by()), "is stopping, says EC2"),
+            (standing_by(failing=("disk",)), "is unhealthy (disk)"),
+            (standing_by(quorate=False, quorum_mode="device"), "has no quorum, and n1 has"),
+            (standing_by(order=OrderProgress("ops-1", "failed", "no")), "does not take over: no"),
         ],
-        ids=["terminated", "silent", "could not follow"],
     )
-    def test_a_hopeless_order_ends_with_the_address_where_the_service_runs(
-        self, target: Node, why: str
-    ) -> None:
-        at = address(holder=N2, term=8, order=order(), changed_at_ms=NOW - 11_000)
-        runs = claiming(1, lost=(), alarm_ms=11_000, for_ms=11_000, ago_ms=0)
-        decision = decided(snapshot(runs, target, at=at))
-        assert isinstance(decision, Grant)
-        assert (decision.holder, decision.ends_order) == (N1, True)
-        assert decision.sentence.startswith(f"order ops-1 ends: {why}, n1 claims ")
-        # Nobody to give it to: the order stands, and the copy elsewhere is not told that it lost.
-        assert kept(decided(snapshot(holding(1), target, at=at))) == "R020"
-
-    def test_a_hopeless_order_moves_nothing_while_paused(self) -> None:
-        at = address(holder=N2, term=8, order=order(), changed_at_ms=NOW - 31_000)
-        cluster = snapshot(claiming(1, lost=(), alarm_ms=500), standing_by(2), at=at)
-        decision = decided(replace(cluster, paused_until_ms=NOW + 60_000))
-        assert kept(decision) == "R010"
-
-    def test_an_order_waits_for_a_move_whose_call_may_still_land(self) -> None:
-        moving: dict[str, Any] = {"phase": Phase.MOVING, "changed_at_ms": NOW - 600}
-        at = address(term=8, order=order(), deadline_ms=NOW + 1, **moving)
-        assert kept(decided(snapshot(at=at))) == "R030"
-        late = replace(at, deadline_ms=NOW)
-        assert granted_to(decided(snapshot(at=late)), "R020") == N2
-
-    @pytest.mark.parametrize("kind", list(OrderKind))
-    def test_an_orders_end_waits_for_a_move_whose_call_may_still_land(
-        self, kind: OrderKind
-    ) -> None:
-        given_meanwhile = order(target=N3, kind=kind, until_ms=NOW)
-        moving: dict[str, Any] = {"phase": Phase.MOVING, "holder": N2, "changed_at_ms": NOW - 600}
-        at = address(term=8, order=given_meanwhile, deadline_ms=NOW + 1, **moving)
-        members = ("n1", "n3")
-        majority: dict[str, Any] = {"members": members, "quorum_mode": "majority"}
-        quorate = claiming(3, lost=("n2",), alarm_ms=500, **majority)
-        cut_off = holding(2, members=("n2",), quorate=False, quorum_mode="majority")
-        nodes = (standing_by(1), cut_off, quorate)
-        assert kept(decided(snapshot(*nodes, at=at))) == "R030"
-        landed = replace(at, phase=Phase.SETTLED)
-        decision = decided(snapshot(*nodes, at=landed))
-        assert isinstance(decision, Grant)
-        assert (decision.holder, decision.ends_order) == (N3, True)
-
-    def test_the_order_is_closed_when_its_target_claims(self) -> None:
-        at = address(holder=N2, term=8, order=order())
-        decision = decided(snapshot(standing_by(1), holding(2), at=at))
+    def test_even_a_forced_order_ends_with_the_reason(self, target: Node, why: str) -> None:
+        decision = decided(snapshot(holding(), target, at=address(order=order(force=True))))
         assert isinstance(decision, Note)
-        assert (decision.rule, decision.order) == ("R020", None)
+        assert (decision.sentence, decision.order) == (f"order ops-1 ends: n2 {why}", None)
 
-    def test_the_order_is_closed_when_it_expires(self) -> None:
-        decision = decided(snapshot(at=address(order=order(until_ms=NOW))))
-        assert isinstance(decision, Note)
-        assert decision.order is None
+    def test_the_failure_of_another_order_does_not_end_it(self) -> None:
+        target = standing_by(order=OrderProgress("ops-0", "failed"))
+        assert kept(decided(snapshot(holding(), target, at=address(order=order())))) == "R999"
 
-    def test_an_unfinished_move_of_an_order_is_resumed_like_any_other(self) -> None:
-        at = address(holder=N2, term=8, order=order(), phase=Phase.MOVING, deadline_ms=NOW)
+    def test_an_unfinished_move_is_resumed_unless_ec2_said_no(self) -> None:
+        at = address(holder=N2, order=order(), phase=Phase.MOVING, changed_at_ms=NOW - 500)
         assert isinstance(decided(snapshot(at=at)), Resume)
+        denied = decided(snapshot(at=replace(at, denied_term=at.term)))
+        assert denied.sentence.startswith("order ops-1 ends: n2 is refused by EC2")
 
 
 class TestR010Paused:
@@ -169,7 +76,7 @@ class TestR010Paused:
         assert "by R070: n2 gets 203.0.113.10" in decision.sentence
 
     def test_an_order_is_carried_out_all_the_same(self) -> None:
-        cluster = self.paused(holding(), standing_by(), at=address(order=order()))
+        cluster = self.paused(holding(), claiming(), at=address(order=order()))
         assert granted_to(decided(cluster), "R020") == N2
 
     def test_a_move_that_was_granted_before_goes_on(self) -> None:

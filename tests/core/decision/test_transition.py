@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, refused, snapshot
 from eip_arbiter.decision.outcome import Grant, Note, ReportSeen
@@ -38,22 +36,14 @@ def test_an_automatic_move_counts_for_the_flap_brake(change: Grant) -> None:
     assert apply(address(), change, POLICY, NOW).recent_moves_ms == (NOW,)
 
 
-def test_a_grant_that_ends_an_order_remembers_it() -> None:
-    order = Order("ops-1", N2, False, NOW - 9, NOW + 9)
-    change = replace(grant("R061", N1), ends_order=True)
-    after = apply(address(holder=N2, order=order), change, POLICY, NOW)
-    assert (after.order, after.ended_orders) == (None, (order.mark,))
-    assert after.recent_moves_ms == (NOW,)
-
-
 @pytest.mark.parametrize(
     ("before", "change"),
     [
         (address(holder=None), grant("R050")),
         (address(order=Order("ops-1", N2, False, NOW - 9, NOW + 9)), grant("R020")),
-        (address(order=Order("ops-1", N2, False, NOW - 9, NOW + 9)), grant("R061")),
+        (address(), Grant("move", "a sentence", (), N2)),
     ],
-    ids=["the first grant", "an order", "Pacemaker's move by order"],
+    ids=["the first grant", "an order", "by hand"],
 )
 def test_what_is_no_automatic_move_does_not_count(before: object, change: Grant) -> None:
     assert apply(before, change, POLICY, NOW).recent_moves_ms == ()  # type: ignore[arg-type]

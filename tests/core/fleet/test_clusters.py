@@ -21,7 +21,7 @@ from builders import (
     snapshot,
     standing_by,
 )
-from eip_arbiter.decision.snapshot import Address, Order, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.fleet.clusters import ClusterState, assess
 from eip_arbiter.fleet.survey import Fleet, Read, look, survey
 from eip_arbiter.looks import Ec2Word, Seen
@@ -29,7 +29,6 @@ from eip_arbiter.looks import Ec2Word, Seen
 IT = "203.0.113.10 (eip)"
 KNOWS: dict[str, Any] = {"public_ips": ("203.0.113.10",)}
 N1_RUNS, N2_STANDS_BY = holding(**KNOWS), standing_by(public_ips=())
-ORDER = Order("ops-1", N2, force=False, issued_at_ms=NOW - 5_000, until_ms=NOW + 60_000)
 
 
 def assessed(cluster: Snapshot, seen: Seen = Seen()) -> ClusterState:  # noqa: B008 - it is frozen
@@ -69,10 +68,6 @@ CASES: dict[str, tuple[ClusterState, str, str, str]] = {
     "a service elsewhere": (
         of(standing_by(1, public_ips=()), holding(2, **KNOWS)),
         "critical", "n2 runs eip, n1 has the address", "yes",
-    ),
-    "a service that follows": (
-        of(holding(**KNOWS), N2_STANDS_BY, holder=N2, order=ORDER),
-        "warning", "n1 runs eip, n2 has the address: Pacemaker is to follow", "by order only",
     ),
     "a start": (
         of(standing_by(1, state="starting", for_ms=500, **KNOWS), N2_STANDS_BY),

@@ -12,7 +12,6 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
 from eip_arbiter.aws.ec2_inventory import Ec2Preflight
-from eip_arbiter.decision.snapshot import Order
 from eip_arbiter.operate.checkup import ASKING_MS
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import EC2_LOOK_CALL_MS
@@ -211,17 +210,6 @@ class TestReadiness:
         brake = "the flap brake is on and keeps it on a holder that still runs it"
         it = f"{cluster.public_ip} (eip)"
         assert self.failed(inspection, cluster) == [f"{it}: {brake}; `acknowledge` ends it"]
-
-    def test_an_order_that_pins(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
-        self.well(cluster)
-        now = local.now_ms
-        standing = Order("ops-1", cluster.instance("n2"), False, now, now + 60_000)
-        self.change(cluster, order=standing)
-        assert self.failed(inspection, cluster) == [
-            f"{cluster.public_ip} (eip): order ops-1 pins it to n2"
-        ]
 
     def test_a_cluster_of_one(
         self, new_cluster: Callable[..., Cluster], inspection: Inspection

@@ -67,7 +67,7 @@ class TestForget:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=r"n1 holds .* \(eip\): `failover` it"):
+        with pytest.raises(RefusedError, match=r"n1 holds .* \(eip\): `failover` or `move` it"):
             forget(local, cluster, "n1")
         order = {"verb": "switchover", "cluster": cluster.id, "holder": "n1", "target": "n2"}
         local.operate({**order, "request_id": "ops-1"})
@@ -92,11 +92,10 @@ class TestANameThatTwoNodesSay:
         "request_",
         [
             {"verb": "failover", "target": "n2"},
-            {"verb": "switchover", "holder": "n1", "target": "n2"},
-            {"verb": "switchover", "holder": "n2", "target": "n1"},
+            {"verb": "move", "target": "n2"},
             {"verb": "forget", "node": "n2"},
         ],
-        ids=["failover", "switchover", "holder", "forget"],
+        ids=["failover", "move", "forget"],
     )
     def test_is_refused_with_the_instances(
         self, cluster: Cluster, local: Local, request_: dict[str, str]
@@ -114,8 +113,8 @@ class TestANameThatTwoNodesSay:
     def test_does_not_keep_an_instance_from_being_named(
         self, cluster: Cluster, local: Local
     ) -> None:
-        order = {"verb": "failover", "cluster": cluster.id, "target": cluster.instance("n2")}
-        assert local.operate(order)["outcome"] == "moved"
+        local.order(cluster, cluster.instance("n2"))
+        local.hear(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
 
     def test_is_told_by_doctor_while_both_live(

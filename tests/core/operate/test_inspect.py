@@ -26,8 +26,7 @@ def test_a_moment_is_utc_to_the_millisecond() -> None:
 class TestHistory:
     def test_tells_the_newest_first_each_with_its_rule_and_sentence(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
-        cluster.operate("failover", target="n2", request_id="ops-1")
-        cluster.say(cluster.runs("n2"))
+        cluster.local.switch_over(cluster)
         answer = cluster.operate("history")
         assert (answer["outcome"], answer["cluster"]) == ("ok", cluster.id)
         followed, moved, accepted, first = answer["lines"]
@@ -44,7 +43,7 @@ class TestHistory:
 
     def test_costs_one_query_whatever_the_limit(self, aws: EmbeddedAws, cluster: Cluster) -> None:
         cluster.settle_on_n1()
-        cluster.operate("failover", target="n2")
+        cluster.local.switch_over(cluster)
         since = aws.journal.now()
         answer = cluster.operate("history", limit=1)
         assert [line["term"] for line in answer["lines"]] == [2]

@@ -152,7 +152,7 @@ def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) ->
     )
     assert said["addresses"][0]["failover"] == "by order only"
     *_, order, pause = said["needs"]
-    assert order.startswith(f"order ops-1, a failover of {settled.public_ip} (eip) to n2, stands")
+    assert order.startswith(f"order ops-1 sends {settled.public_ip} (eip) to n2, and stands")
     assert "by alice: a drill" in pause
 
 

@@ -38,6 +38,10 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
         verb = request["verb"]
         if "cluster" in request:
             request["cluster"] = cluster.id
+        if answer["outcome"] == "moved":  # Pacemaker has done its part
+            cluster.say(cluster.stands_by(str(cluster.holder)))
+            for report in (cluster.keeps_claiming, cluster.runs) if verb != "move" else ():
+                cluster.say(report("n2", lost=()))
         said = cluster.aws.invoke("Operate", request).result
         if said["outcome"] == "unknown":  # a busy machine's table answered too late: ask once more
             said = cluster.aws.invoke("Operate", request).result

@@ -54,7 +54,6 @@ def asked_while_busy(
 @pytest.mark.parametrize(
     ("request_", "outcome"),
     [
-        ({"verb": "failover", "target": "n2"}, "moved"),
         ({"verb": "switchover", "holder": "n1", "target": "n2"}, "accepted"),
         ({"verb": "pause", "minutes": 5}, "paused"),
         ({"verb": "acknowledge"}, "acknowledged"),

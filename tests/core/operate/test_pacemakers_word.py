@@ -118,26 +118,13 @@ def test_a_plan_tells_that_the_nodes_differ(
     )
 
 
-@pytest.mark.parametrize("verb", ["failover", "switchover"])
-def test_an_order_to_a_node_that_could_not_run_it_is_refused_with_that_sentence(
-    cluster: Cluster, local: Local, verb: str
-) -> None:
-    heard(cluster, local, **BANNED)
-    order = {"verb": verb, "cluster": cluster.id, "target": "n2", "request_id": "o-1"}
-    named = {"holder": "n1"} if verb == "switchover" else {}
-    with pytest.raises(RefusedError, match=COULD_NOT):
-        local.operate({**order, **named})
-    assert cluster.address.order is None
-
-
-def test_a_forced_order_goes_there_and_one_to_a_node_that_says_nothing_too(
+def test_an_order_to_a_node_that_could_not_run_it_takes_force(
     cluster: Cluster, local: Local
 ) -> None:
     heard(cluster, local, **BANNED)
-    order = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
-    assert local.operate({**order, "force": True})["outcome"] == "moved"
-    heard(cluster, local, **UNASKED)
-    assert local.operate({**order, "dry_run": True})["outcome"] != "refused"
+    with pytest.raises(RefusedError, match=COULD_NOT):
+        local.order(cluster)
+    assert local.order(cluster, force=True)["outcome"] == "accepted"
 
 
 def test_a_claim_is_granted_whatever_the_scheduler_said(cluster: Cluster, local: Local) -> None:

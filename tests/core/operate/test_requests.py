@@ -20,8 +20,8 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VERBS = (
-    "acknowledge, break-glass, cancel, doctor, failover, forget, history, list, pause, plan, "
-    "resume, status, switchover"
+    "acknowledge, break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
+    "plan, resume, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
 A_TIME = "it is a time like 2026-11-22T23:00:00Z"
@@ -46,7 +46,8 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
     before, since = cluster.table(), aws.journal.now()
     assert refused(cluster.operate("failover", target="n2", dryrun=True)) == (
         "failover does not know 'dryrun': "
-        "it knows by, cluster, dry_run, force, reason, request_id, resource, target"
+        "it knows by, cluster, dry_run, force, holder, reason, request_id, resource, target, "
+        "wait_seconds"
     )
     assert cluster.table() == before
     assert cluster.moves(since) == []
@@ -64,11 +65,7 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
         ("acknowledge", {}, "by, cluster, reason, resource"),
         ("cancel", {}, "by, cluster, order, reason, resource"),
         ("forget", {"node": "n2"}, "by, cluster, node, reason"),
-        (
-            "switchover",
-            {"holder": "n1", "target": "n2"},
-            "by, cluster, dry_run, force, holder, reason, request_id, resource, target",
-        ),
+        ("move", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
     ],
 )
 def test_no_verb_takes_a_field_that_it_does_not_know(
@@ -113,16 +110,16 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             [f"cluster is '<b>': it names the cluster, {NAME}"],
         ),
         (
-            {"verb": "switchover", "cluster": "web", "target": "n2"},
-            ["holder is missing: it names the node that holds the address"],
+            {"verb": "switchover", "cluster": "web", "target": "n2", "wait_seconds": 16},
+            ["wait_seconds is 16: it is a whole number from 0 to 15"],
         ),
         (
             {"verb": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
             [
-                f"cluster is 'a b': it names the cluster, {NAME}",
-                f"resource is 7: it names Pacemaker's resource, {NAME}",
                 f"target is '': it names the node that is to get the address, {NAME}",
                 "force is 'yes': it is true or false",
+                f"cluster is 'a b': it names the cluster, {NAME}",
+                f"resource is 7: it names Pacemaker's resource, {NAME}",
             ],
         ),
         (

@@ -7,7 +7,6 @@ from datetime import datetime
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.decision.snapshot import OrderKind
 from eip_arbiter.operate.orders import ORDER_MS
 
 from lab.embedded.cloud import EmbeddedAws
@@ -57,12 +56,10 @@ def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -
     (address,) = local.operate({"verb": "status", "cluster": cluster.id})["addresses"]
     assert address["order"] == {
         "id": "ops-1",
-        "verb": "switchover",
         "target": "n2",
         "force": False,
         "issued": moment(issued_ms),
-        "until": moment(issued_ms + ORDER_MS[OrderKind.SWITCHOVER]),
-        "cancelled": False,
+        "until": moment(issued_ms + ORDER_MS),
     }
     assert datetime.fromisoformat(address["order"]["until"]).tzinfo is not None
 
@@ -90,7 +87,8 @@ def test_does_not_say_that_an_address_is_where_it_only_goes(
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
-    local.operate({"verb": "failover", "cluster": cluster.id, "target": "n2"})
+    local.hear(cluster.stands_by("n1"))
+    local.hear(cluster.claims("n2", lost=(), public_ips=()))
     status = local.operate({"verb": "status", "cluster": cluster.id})
     assert status["sentence"] == f"{cluster.public_ip} (eip) is being moved to n2 under term 2"
 

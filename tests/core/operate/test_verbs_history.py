@@ -63,6 +63,7 @@ def test_an_acknowledgement_is_told(cluster: Cluster) -> None:
 def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
+    cluster.say(cluster.keeps_claiming("n2", lost=()))
     grant, accepted, _ = cluster.operate("history")["lines"]
     assert (grant["kind"], grant["rule"]) == ("grant", "R020")
     assert (accepted["kind"], accepted["rule"], accepted["resource"]) == ("note", "failover", "eip")
@@ -76,11 +77,11 @@ def test_an_order_says_which_one_it_replaces(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("switchover", holder="n1", target="n2", request_id="ops-1")
     cluster.operate("failover", target="n2", request_id="ops-2", by="alice")
-    _, replaced, first, _ = cluster.operate("history")["lines"]
+    replaced, first, _ = cluster.operate("history")["lines"]
     it = f"{cluster.public_ip} (eip) from n1 to n2"
     assert (first["rule"], first["sentence"]) == ("switchover", f"order ops-1 is accepted: {it}")
     assert replaced["sentence"] == (
-        f"order ops-2 is accepted: {it}; it replaces order ops-1, a switchover to n2 (by alice)"
+        f"order ops-2 is accepted: {it}; order ops-1 ends: ops-2 replaces it (by alice)"
     )
 
 
@@ -88,11 +89,7 @@ def test_a_failover_to_the_holder_withdraws_an_order_that_stands(cluster: Cluste
     cluster.settle_on_n1()
     cluster.operate("switchover", holder="n1", target="n2", request_id="ops-1")
     answer = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
-    assert answer["outcome"] in ("moved", "ended"), answer
-    lines = [line["sentence"] for line in cluster.operate("history")["lines"]]
-    assert any(
-        "order ops-2 is accepted" in line and "replaces order ops-1" in line for line in lines
-    )
+    assert (answer["outcome"], cluster.address.order) == ("moved", None)
 
 
 def test_what_changes_nothing_is_not_told(cluster: Cluster) -> None:

@@ -156,20 +156,6 @@ class TestReadiness:
         watched.local.arbiter.store.commit(snapshot, address, ())
         assert watched.look(1) == {"clusters": 1, "not_ready": 0}
 
-    def test_a_failover_order_that_stands_pins_the_address_and_a_switchover_does_not(
-        self, watched: Watched
-    ) -> None:
-        order = {"cluster": watched.cluster.id, "target": "n2"}
-        watched.calm()
-        watched.local.operate({"verb": "switchover", "holder": "n1", "request_id": "s-1", **order})
-        assert watched.cluster.address.order is not None
-        assert watched.look(1)["not_ready"] == 0
-        watched.calm()
-        watched.local.operate({"verb": "failover", "request_id": "f-1", **order})
-        watched.calm()
-        assert watched.look(1)["not_ready"] == 1
-        assert watched.problems == "order f-1 pins it to n2"
-
     def test_a_problem_of_one_look_is_not_told(self, watched: Watched) -> None:
         watched.calm(failing=("disk full",))
         watched.look(1)

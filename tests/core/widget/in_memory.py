@@ -102,7 +102,7 @@ def ill() -> list[Read]:
             "chat",
             runs(),
             waits(),
-            at={"holder": N2, "order": order, "changed_at_ms": NOW - 8_800, "term": 8},
+            at={"order": order},
         ),
     ]
 

@@ -105,35 +105,27 @@ def active_node(browser: Chrome) -> tuple[str, str]:
     return found[1], {"n1": "n2", "n2": "n1"}[found[1]]
 
 
-def test_a_visitor_fails_over_breaks_a_node_and_plans_a_switchover(
-    demo: str, browser: Chrome
-) -> None:
+def test_a_visitor_switches_over_and_breaks_a_node(demo: str, browser: Chrome) -> None:
     browser.set_window_size(*DESK)
     browser.get(demo)
     awaits(browser, "A failover would work now")
     active, other = active_node(browser)
 
-    press(browser, f"Fail over to {other}")
-    awaits(browser, f"from {active} to {other} at once?", "Now: ")
+    press(browser, f"Switch over to {other}")
+    awaits(browser, f"from {active} to {other}?", "Now: ")
     press(browser, "No")
     awaits(browser, f"203.0.113.1 is on {active}")
-    press(browser, f"Fail over to {other}")
+    press(browser, f"Switch over to {other}")
     press(browser, "Yes")
-    awaits(browser, f"is on {other} under term 2", '"outcome": "moved"')
+    awaits(browser, '"outcome": "accepted"')
     press(browser, "Back")
     # Pacemaker follows, the order ends, and the way back is open.
-    awaits(browser, f"203.0.113.1 is on {other}", "A failover would work now", "failover ordered")
+    awaits(browser, f"203.0.113.1 is on {other}", "A failover would work now", "switchover ordered")
 
     press(browser, f"Power off {other}")
     awaits(browser, f"203.0.113.1 is on {active}", f"Power on {other}", "R070")
     press(browser, f"Power on {other}")
     awaits(browser, "A failover would work now", f"Power off {other}")
-
-    press(browser, f"Switch over to {other}")
-    press(browser, "Yes")
-    awaits(browser, '"outcome": "accepted"')
-    press(browser, "Back")
-    awaits(browser, f"203.0.113.1 is on {other}", "Address is in place")
 
 
 def test_the_keyboard_is_enough_and_keeps_its_place_when_the_page_is_renewed(
@@ -165,8 +157,8 @@ def test_the_question_stays_dark_and_can_be_answered_with_a_thumb(
     browser.set_window_size(*PHONE)
     browser.get(f"{demo}?theme=dark")
     _, other = active_node(browser)
-    press(browser, f"Fail over to {other}")
-    awaits(browser, "at once?")
+    press(browser, f"Switch over to {other}")
+    awaits(browser, "connections break")
     assert browser.execute_script(SHADE) == "rgb(15, 27, 42)"
     no, yes = browser.find_elements(By.TAG_NAME, "button")
     assert (no.text, yes.text) == ("No", "Yes")

@@ -158,14 +158,9 @@ def test_a_refresh_of_the_dashboard_stays_on_the_page_that_is_open() -> None:
     assert "5 clusters" in text(cleaned(html))
 
 
-def test_a_switchover_comes_first_and_each_question_says_what_is_true_now() -> None:
+def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
     offered = actions(PAGES["one cluster"])
-    assert list(offered) == [
-        "Look again",
-        "Pause for 1 hour",
-        "Switch over to n1",
-        "Fail over to n1",
-    ]
+    assert list(offered) == ["Look again", "Pause for 1 hour", "Switch over to n1"]
     switchover, question = offered["Switch over to n1"]
     assert switchover == {
         "verb": "switchover",
@@ -173,7 +168,8 @@ def test_a_switchover_comes_first_and_each_question_says_what_is_true_now() -> N
         "resource": "eip",
         "holder": "n2",
         "target": N1,
-        "request_id": f"dashboard-switchover-{NOW // 1000}-{N1}",
+        "request_id": f"dashboard-{NOW // 1000}-{N1}",
+        "wait_seconds": 0,
         "by": "a dashboard button",
     }
     assert NAME.match(switchover["request_id"])
@@ -181,16 +177,13 @@ def test_a_switchover_comes_first_and_each_question_says_what_is_true_now() -> N
         "Switch 203.0.113.10 (eip) over from n2 to n1? Now: n2 has it, address is in place; "
         "a failover would work now."
     )
-    failover, question = offered["Fail over to n1"]
-    assert (failover["verb"], "holder" in failover) == ("failover", False)
-    assert "at once? Now: " in question
 
 
 def test_what_stands_says_who_wanted_it_until_when_and_how_to_end_it() -> None:
     accepted = "order ops-1 is accepted: 203.0.113.166 (eip) from n1 to n2 (by bob: n1 is slow)"
     line = HistoryLine(NOW - 9_000, "eip", 7, "note", "failover", accepted)
     chat = page(fleet(*ill(), lines={"chat": (line,)}), "chat")
-    assert "a failover of 203.0.113.166 to n2, given 9 s ago by bob: n1 is slow. It" in text(chat)
+    assert "Order ops-1: 203.0.113.166 to n2, given 9 s ago by bob: n1 is slow. It" in text(chat)
     assert actions(chat)["Cancel the order"][0]["order"] == "ops-1"
     wiki = PAGES["wiki"]
     assert "Paused until 14:00 UTC by alice: kernel update." in text(wiki)

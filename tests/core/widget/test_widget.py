@@ -111,7 +111,7 @@ def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
         # As CloudWatch does.
         payload = json.dumps({**request, "widgetContext": {"theme": "light"}})
         answers[request["verb"]] = aws.functions.invoke(operate, payload.encode()).result["outcome"]
-    assert answers == {"pause": "paused", "switchover": "accepted", "failover": "moved"}
+    assert answers == {"pause": "paused", "switchover": "accepted"}
     offered = re.findall(r'"verb&quot;: &quot;(\w+)', widget(calm).replace("{&quot;", '"'))
     assert {"cancel", "resume"} <= set(offered)
 
@@ -122,9 +122,6 @@ def test_there_is_a_button_for_a_fit_node_only(
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2", lost=("n1",)))
-    assert "Fail over to n2" in shown(board, cluster)
-    assert "Switch over to n2" not in shown(board, cluster), "Pacemaker there does not see n1"
-    local.hear(cluster.stands_by("n2"))
     assert "Switch over to n2" in shown(board, cluster)
     local.wait(120)
     local.hear(cluster.stands_by("n2"))
@@ -183,33 +180,6 @@ def test_says_every_state_of_an_address_as_the_reports_come_in(
     assert says(cluster, board)[0] == "Is being moved"
     local.wait(local.arbiter.policy.move_ms / 1000)
     assert says(cluster, board)[0] == "Its move is stuck"
-
-
-def test_says_when_the_service_did_not_follow_the_address(
-    cluster: Cluster, local: Local, board: Board
-) -> None:
-    local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1"))
-    local.hear(cluster.stands_by("n2"))
-    local.operate(
-        {
-            "verb": "failover",
-            "cluster": cluster.id,
-            "target": "n2",
-            "by": "bob",
-            "reason": "a drill",
-        }
-    )
-    local.hear(cluster.runs("n1"))
-    assert says(cluster, board) == [
-        "n1 runs eip, n2 has the address: Pacemaker is to follow",
-        "No automatic failover now; an order still works",
-    ]
-    assert "ago by bob: a drill. It stands until" in shown(board, cluster)
-    local.wait(600)
-    local.hear(cluster.stands_by("n2"))
-    local.hear(cluster.runs("n1"))
-    assert says(cluster, board)[0] == "n1 runs eip, n2 has the address"
 
 
 def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(

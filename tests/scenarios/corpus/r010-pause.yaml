@@ -63,31 +63,7 @@
     n1: {resources: {eip: stopped for 1 s}}
     n2: {}
     n3: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip]}
-  addresses: {eip: {holder: n1, order: {target: n2, kind: switchover, issued: 1 s ago}}}
-  expect:
-    rule: R010
-    kind: keep
-    sentence: "paused for 300 s more; else, by R061: n3 gets 203.0.113.10 (eip) under term 8: n1 does not run it"
-
-- name: a-switchover-while-paused
-  says: Pacemaker has moved the resource by an operator's switchover; the address may follow.
-  like: another-node-claims-while-paused-for-a-switchover
-  but: {addresses.eip.order.target: n3}
-  narrowly_not: R010
-  expect:
-    rule: R061
-    kind: grant
-    to: n3
-    sentence: "n3 gets 203.0.113.10 (eip) under term 8: n1 does not run it"
-
-- name: an-order-that-cannot-be-carried-out-while-paused
-  says: A failover waits until n2 can take the address. The pause still applies to every other node.
-  paused_for: 5 min
-  nodes:
-    n1: {resources: {eip: stopped for 1 s}}
-    n2: {pacemaker: standby}
-    n3: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip]}
-  addresses: {eip: {holder: n1, order: {target: n2}}}
+  addresses: {eip: {holder: n1, order: {target: n2, issued: 1 s ago}}}
   expect:
     rule: R010
     kind: keep

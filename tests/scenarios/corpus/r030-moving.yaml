@@ -56,16 +56,6 @@
     kind: resume
     sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"
 
-- name: an-order-wants-the-move-to-a-dead-node
-  says: The same dead n2, but an operator ordered it there, and that stands; who ordered can end it.
-  like: the-new-holder-died-during-its-move
-  but: {addresses.eip.order: {target: n2}}
-  narrowly_not: R070
-  expect:
-    rule: R031
-    kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"
-
 - name: the-new-holder-died-while-paused
   says: The same dead n2 in a paused cluster; a move to somebody else is a new one, and waits.
   like: the-new-holder-died-during-its-move

@@ -71,7 +71,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "nobody keeps 203.0.113.10 (eip): its claimant is nofailover"
+    sentence: "nobody keeps 203.0.113.10 (eip): its claimant is tagged nofailover"
 
 - name: an-unhealthy-claimant
   says: Pacemaker starts the service on a node whose own health check fails.

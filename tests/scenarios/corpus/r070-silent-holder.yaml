@@ -117,7 +117,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip): its claimant is nofailover"
+    sentence: "n1 keeps 203.0.113.10 (eip): its claimant is tagged nofailover"
 
 - name: grant-younger-than-the-alarm
   says: >-

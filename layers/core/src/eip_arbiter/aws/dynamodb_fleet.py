@@ -42,8 +42,7 @@ class DynamoDbFleet:
 
     def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
         """One Query."""
-        with answered():
-            return DynamoDbHistory(self._client, self._table).newest(cluster_id, limit)
+        return DynamoDbHistory(self._client, self._table).newest(cluster_id, limit)
 
     def outside(self) -> Mapping[str, Outside]:
         """One GetItem."""

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract import state_item as key
 
+from eip_arbiter.aws.state_table import answered
 from eip_arbiter.ports import HistoryLine
 
 if TYPE_CHECKING:
@@ -21,17 +22,18 @@ class DynamoDbHistory:
 
     def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
         """One Query; its cost grows with `limit` alone."""
-        answer = self._client.query(
-            TableName=self._table,
-            KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
-            ExpressionAttributeValues={
-                ":pk": {"S": key.cluster_partition_key(cluster_id)},
-                ":history": {"S": "history#"},
-            },
-            ScanIndexForward=False,
-            Limit=limit,
-            ConsistentRead=True,  # an order's end is looked for right after it was written
-        )
+        with answered():
+            answer = self._client.query(
+                TableName=self._table,
+                KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
+                ExpressionAttributeValues={
+                    ":pk": {"S": key.cluster_partition_key(cluster_id)},
+                    ":history": {"S": "history#"},
+                },
+                ScanIndexForward=False,
+                Limit=limit,
+                ConsistentRead=True,  # an order's end is looked for right after it was written
+            )
         lines = []
         for item in answer["Items"]:
             # A line of before has no version in its key.

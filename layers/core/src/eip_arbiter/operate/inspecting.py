@@ -24,8 +24,8 @@ from eip_arbiter.operate.by_hand import break_glass
 from eip_arbiter.operate.checkup import ASKING_MS, Asking, Looks, checks
 from eip_arbiter.operate.listing import list_clusters
 from eip_arbiter.operate.operations import status
-from eip_arbiter.operate.requests import Request, known_cluster, known_node
-from eip_arbiter.ports import History, HistoryLine
+from eip_arbiter.operate.requests import RefusedError, Request, known_cluster, known_node
+from eip_arbiter.ports import History, HistoryLine, StoreUnansweredError
 
 USUAL_LINES, MOST_LINES = 20, 100
 
@@ -60,7 +60,10 @@ class Inspection:
         fields.complete()
         # The state first: a line that waits there now may be in the history by then, not neither.
         snapshot = known_cluster(self.arbiter.store, cluster)
-        lines = _with_waiting(self.history.newest(cluster, limit), snapshot)[:limit]
+        try:
+            lines = _with_waiting(self.history.newest(cluster, limit), snapshot)[:limit]
+        except StoreUnansweredError as error:
+            raise RefusedError(f"the history cannot be read: {error}") from error
         return {
             "outcome": "ok",
             "cluster": cluster,
