@@ -20,14 +20,16 @@ from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.arbitrate.settling import Settler
 from eip_arbiter.decision import decide
+from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Phase, Snapshot
-from eip_arbiter.decision.transition import apply
+from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Order, Phase, Snapshot
+from eip_arbiter.decision.transition import apply, ordered
 from eip_arbiter.floating_ips import FloatingIps
 from eip_arbiter.ports import (
     Committed,
     Inventory,
+    LostRace,
     MoveFailedError,
     Recorded,
     StaleReport,
@@ -178,6 +180,12 @@ class Arbiter:
         snapshot = self.store.record_instance_state(instance_id, state, said_at_ms)
         if snapshot is not None:
             self.on_snapshot(snapshot)
+
+    def write_order(self, case: Case, order: Order | None, sentence: str) -> Committed | LostRace:
+        """Sets or ends the order of an address's group; `sentence` is its line of history."""
+        snapshot, address = case.snapshot, ordered(case.ordered, order)
+        line = narrating.line(snapshot, address, kind="note", at_ms=case.now_ms, sentence=sentence)
+        return self.store.commit(snapshot, address, (), line)
 
     def follow(self, snapshot: Snapshot) -> Snapshot:
         """Decides after an operator's write, which stands whatever becomes of what follows it."""

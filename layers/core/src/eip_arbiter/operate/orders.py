@@ -17,7 +17,6 @@ from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Grant
 from eip_arbiter.decision.policy import BY_HAND
 from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot, id_mark
-from eip_arbiter.decision.transition import ordered
 from eip_arbiter.fleet.checks import named
 from eip_arbiter.operate.requests import (
     OvertakenError,
@@ -149,9 +148,7 @@ def _case(arbiter: Arbiter, fields: Request) -> Case:
 
 
 def _write(arbiter: Arbiter, case: Case, wanted: Order | None, sentence: str) -> Snapshot:
-    snapshot, address = case.snapshot, ordered(case.ordered, wanted)
-    line = narrating.line(snapshot, address, kind="note", at_ms=case.now_ms, sentence=sentence)
-    return arbiter.follow(unless_lost(arbiter.store.commit(snapshot, address, (), line)))
+    return arbiter.follow(unless_lost(arbiter.write_order(case, wanted, sentence)))
 
 
 def _accepted(wish: _Wish, wanted: Order) -> str:
