@@ -9,7 +9,7 @@ from typing import Any
 
 import eip_arbiter.decision as decision_package
 from eip_arbiter.arbitrate import arbitration
-from eip_arbiter.decision import claims, rules
+from eip_arbiter.decision import claims, orders, rules
 from eip_arbiter.decision.case import REAL_QUORUM, Case
 from eip_arbiter.decision.outcome import Keep
 from eip_arbiter.decision.snapshot import Node, Snapshot
@@ -120,11 +120,11 @@ def order_dropped() -> list[Patch]:
 def order_needs_no_claim() -> list[Patch]:
     """An order sends the address ahead of the service."""
 
-    def preferred(case: Case) -> Node | None:
+    def preferred(case: Case, _order: Any) -> Node | None:
         others = (node for node in case.snapshot.nodes.values() if node is not case.holder)
         return next(filter(case.order_to, others), None)
 
-    return [(Case, "preferred", property(preferred))]
+    return [(orders, "preferred", preferred)]
 
 
 @mutant

@@ -101,8 +101,9 @@ def order_overtakes_a_call() -> list[Patch]:
     original = rules.r020_order
 
     def order(case: Case) -> Any:
-        if case.preferred and case.is_moving:
-            return Grant("R020", "it is ordered", case.rested_on, case.preferred.instance_id)
+        standing = case.ordered.order
+        if standing and case.is_moving and orders.preferred(case, standing):
+            return Grant("R020", "it is ordered", case.rested_on, standing.target)
         return original(case)
 
     return replaced("r020", order)

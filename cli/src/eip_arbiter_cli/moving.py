@@ -19,6 +19,7 @@ _WAIT_SECONDS = 620
 """A little longer than an order stands, so that its end is seen."""
 _CALM_SECONDS = 15.0
 """Twice as long as the nodes take after a move to say where Pacemaker would start it next."""
+_MOST_FAILURES = 10
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
 
@@ -119,7 +120,7 @@ def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
     if wanted is None:
         return Exit.OK
     wanted["request_id"] = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
-    began, said = time.monotonic(), ""
+    began, said, failures = time.monotonic(), "", 0
     answer = context.plane.ask(verb, wait_seconds=0, **wanted)
     seconds = options["timeout"] if options["wait"] else 0
     while answer["outcome"] == "accepted" and (passed := time.monotonic() - began) < seconds:
@@ -130,6 +131,8 @@ def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
             answer = context.plane.ask(verb, wait_seconds=1, **wanted)
         except CommandError as error:
             # The order stands whether we see it or not.
+            if (failures := failures + 1) > _MOST_FAILURES:
+                raise CommandError(f"order {context.order}: {error}", Exit.UNKNOWN) from error
             answer = {**answer, "sentence": f"nothing is seen of the order: {error}"}
             time.sleep(1.0)
     if answer["outcome"] == "accepted":

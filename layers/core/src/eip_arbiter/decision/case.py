@@ -9,8 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from eip_contract.answer import NO
-
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.policy import PROMISE_SLACK_MS, Policy
@@ -101,22 +99,6 @@ class Case:
         """The order that prefers this node, if one stands."""
         order = self.ordered.order
         return order if order and order.target == node.instance_id else None
-
-    @cached_property
-    def preferred(self) -> Node | None:
-        """An order's target, once it claims the address.
-
-        Not by a start that was refused already: that one fails, whatever is granted now.
-        """
-        order = self.ordered.order
-        node = self.snapshot.nodes.get(order.target) if order else None
-        if order is None or node is None or node.report is None or node is self.holder:
-            return None
-        answer = self.address.answers.get(node.instance_id)
-        if (answer and answer.verdict == NO) or node.lacks(self.address.private_ip_index):
-            return None
-        is_new = node.report.said_at_ms > max(order.issued_at_ms, self.address.changed_at_ms)
-        return node if is_new and self.claims(node) else None
 
     def leads_group(self, node: Node) -> bool:
         """Whether the last grant in the address's group went to this node, which still wants it."""
@@ -328,8 +310,8 @@ class Case:
     @property
     def rested_on(self) -> tuple[ReportSeen, ...]:
         """The reports that must still be the newest when the decision is committed."""
-        nodes = filter(None, (self.holder, *self.claimants, self.preferred))
-        return reports_of(self.snapshot, dict.fromkeys(node.instance_id for node in nodes))
+        nodes = filter(None, (self.holder, *self.claimants))
+        return reports_of(self.snapshot, [node.instance_id for node in nodes])
 
     def name(self, instance_id: str | None) -> str:
         """The Pacemaker name of an instance, for sentences."""

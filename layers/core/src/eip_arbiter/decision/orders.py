@@ -5,6 +5,8 @@ An order moves nothing by itself. Where it fails, the other rules bring the addr
 
 from __future__ import annotations
 
+from eip_contract.answer import NO
+
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import MAPPING_MS
 from eip_arbiter.decision.snapshot import Node, Order, Phase
@@ -23,6 +25,21 @@ def obstacle(case: Case, target: Node, *, force: bool) -> str | None:
     if force:
         return case.out_of_service(target, ("online", "standby"))
     return case.out_of_service(target) or case.barred(target)
+
+
+def preferred(case: Case, order: Order) -> Node | None:
+    """An order's target, once it claims the address.
+
+    Not by a start that was refused already: that one fails, whatever is granted now.
+    """
+    node = case.snapshot.nodes.get(order.target)
+    if node is None or node.report is None or node is case.holder:
+        return None
+    answer = case.address.answers.get(node.instance_id)
+    if (answer and answer.verdict == NO) or node.lacks(case.address.private_ip_index):
+        return None
+    is_new = node.report.said_at_ms > max(order.issued_at_ms, case.address.changed_at_ms)
+    return node if is_new and case.claims(node) else None
 
 
 def is_served(case: Case, target: Node) -> bool:

@@ -42,7 +42,7 @@ from collections.abc import Callable
 
 from eip_arbiter.decision import orders
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume
+from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
 from eip_arbiter.decision.snapshot import Node, Phase
 
 Rule = Callable[[Case], Decision | None]
@@ -68,17 +68,20 @@ def r020_order(case: Case) -> Decision | None:
     order = case.ordered.order
     if order is None:
         return None
+    claim = reports_of(case.snapshot, [order.target])
     if ended := orders.ended(case, order):
         sentence = f"order {order.id} ends: {ended}"
         back = None if ended.startswith(orders.SERVED) else orders.way_back(case, order)
         if back:
             sentence += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"
-        note = Note("R020", sentence, (), case.address.answers, back)
+        note = Note("R020", sentence, claim, case.address.answers, back)
         return note if case.address.order is order else None
+    target = orders.preferred(case, order)
     # Two calls at once could land in either order.
-    if case.preferred is None or case.is_moving_in_time:
+    if target is None or case.is_moving_in_time:
         return None
-    return _grant(case, "R020", case.preferred, f"an operator ordered it (order {order.id})")
+    sentence = _to(case, target, f"an operator ordered it (order {order.id})")
+    return Grant("R020", sentence, claim, order.target)
 
 
 def r030_moving(case: Case) -> Decision | None:

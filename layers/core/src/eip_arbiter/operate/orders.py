@@ -111,6 +111,7 @@ def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     said = f"order {standing.id} ends: it is cancelled"
     _write(arbiter, case, None, f"cancel: {said}{author}")
     follows = "if Pacemaker is already moving the service, the address follows it"
+    follows += " after `resume`" if readiness.holds(case) else ""
     return {"outcome": "cancelled", "order": standing.id, "sentence": f"{said}; {follows}"}
 
 
@@ -126,6 +127,8 @@ def move(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     resources = [address.resource for address in wish.case.group]
     for resource in resources:
         address, before = known_address(snapshot, resource), snapshot
+        # Another function may have begun to move it while the one before it was moved.
+        _refuse_move(Case(snapshot, address, arbiter.policy, arbiter.clock()), wish)
         sentence = f"{target.name} gets {named(address)} under term {address.term + 1}: by hand"
         grant = Grant(BY_HAND, sentence + wish.author, (), target.instance_id)
         snapshot = arbiter.commit(snapshot, address, grant)
