@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 
-from eip_agent.calls.commands import ended
+import pytest
+from eip_agent.calls.commands import NoAnswerError, ask, ended
 
 
 def test_a_command_that_hangs_or_is_missing_is_told_as_that() -> None:
@@ -30,3 +31,15 @@ def test_output_and_errors_are_kept_apart_and_a_failure_says_why() -> None:
 def test_an_environment_is_added_to_the_agents_own() -> None:
     done = ended(["sh", "-c", "echo $CIB_file $PATH"], 5.0, {"CIB_file": "/x"})
     assert done.output.startswith("/x /")
+
+
+@pytest.mark.parametrize(
+    ("script", "why"),
+    [
+        ("echo '<r><error>Not connected</error></r>'; exit 1", "exit status 1: Not connected$"),
+        ("head -c 9000000 /dev/zero", "printed more than 8 MiB"),
+    ],
+)
+def test_a_failure_or_a_flood_is_no_answer(script: str, why: str) -> None:
+    with pytest.raises(NoAnswerError, match=why):
+        ask("sh -c", script)

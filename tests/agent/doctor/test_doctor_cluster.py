@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from agent.doctor.doctor_samples import CMAP, QUORUM, SETTINGS, bad, edited, only
+from agent.doctor.doctor_samples import CMAP, QUORUM, bad, edited, only
+from agent.doctor.doctored import Doctored, lines
 from agent.observe.cib_files import votes
-from eip_agent.calls.commands import Ended
 from eip_agent.doctor import cluster
 
 
@@ -90,7 +90,9 @@ def test_a_quorum_device_makes_two_nodes_without_two_node_well() -> None:
 @pytest.mark.parametrize("text", ["", "Failed to initialize the cmap API. Error CS_ERR_LIBRARY"])
 def test_tools_that_say_nothing_are_a_failure(text: str) -> None:
     assert only(cluster.check_corosync(text, ""))[0] == "failure"
-    for cib in (Ended("cibadmin", 0, text), Ended("cibadmin", 102, "", text)):
-        level, said = only(cluster.check_pacemaker(cib, ["eip"], SETTINGS))
-        assert level == "failure"
-        assert "its configuration cannot be read: cibadmin" in said
+
+
+@pytest.mark.parametrize("cibadmin", ["true", "false"])
+def test_a_cib_that_cannot_be_read_is_a_failure(doctored: Doctored, cibadmin: str) -> None:
+    said = lines(doctored.finds("", cibadmin=cibadmin))
+    assert "failure: Pacemaker: its configuration cannot be read" in said

@@ -108,6 +108,25 @@ def test_what_pacemakers_scheduler_would_run_here_is_well(doctored: Doctored, ca
     assert "Pacemaker constraints" not in found or case == "a mere preference"
 
 
+@pytest.mark.parametrize("watched", ["eip", "web"])
+@pytest.mark.parametrize(("count", "level"), [(1, "ok"), (2, "failure")])
+def test_an_old_failure_is_a_note_and_the_scheduler_says_whether_it_counts(
+    doctored: Doctored, watched: str, count: int, level: str
+) -> None:
+    text = whole(
+        f"<group id='web'>{ours()}{dummy('app', 'migration-threshold=2')}</group>{dummy('db')}",
+        nodes={
+            "n1": ran("eip") + ran("app"),
+            "n2": ran("app", rc=1, task="monitor") + ran("db", rc=1, task="monitor"),
+        },
+        transient={"n2": f"fail-count-app#monitor_0={count}"},
+    )
+    found = doctored.finds(text, resources=watched)
+    (failed,) = [f for f in found if "has failed on this node" in f.found]
+    assert (failed.level, failed.todo.endswith("--cleanup --resource app")) == ("note", True)
+    assert [f.level for f in found if f.check == f"Failover of {watched}"] == [level]
+
+
 def test_where_the_scheduler_cannot_be_asked_nothing_is_called_well(doctored: Doctored) -> None:
     found = doctored.finds(whole(), crm_simulate="/nonexistent/crm_simulate")
     said = lines(found)

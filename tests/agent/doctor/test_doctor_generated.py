@@ -15,9 +15,8 @@ from pathlib import Path
 
 import pytest
 from agent.doctor.generated import TWISTS, cib_of, drawn
-from eip_agent.calls.commands import ended
-from eip_agent.doctor.command import chances_of, failovers
-from eip_agent.observe.pacemaker import parse_crm_mon
+from eip_agent.doctor.resources import chances_of, judge_chance
+from eip_agent.observe.cib import Cib
 from eip_agent.settings import Settings
 from needs import needed
 
@@ -31,18 +30,16 @@ _TRANSITIONS = 4
 
 def could_take_over(cib: Path, node: str, resource: str) -> str:
     """The level of the doctor's finding."""
-    shown = ended(["crm_mon", "-1", "--output-as=xml"], 10.0)
     settings = dataclasses.replace(
         Settings(),
         node_name=node,
         resources=(resource,),
         corosync_quorumtool=str(cib.with_name("quorumtool")),
     )
-    view = parse_crm_mon(shown.output, node, settings.resources)
-    chances = chances_of(settings, shown, view, {})
-    (found,) = (
-        f for f in failovers(settings, chances, view) if f.check == f"Failover of {resource}"
-    )
+    folder = cib.with_name(node)
+    folder.mkdir()
+    chance = chances_of(Cib.live(settings, str(folder)), {})[resource]
+    found = judge_chance(resource, chance, node, ())
     return "no" if f"{node} cannot take {resource} over" in found.found else found.level
 
 

@@ -7,18 +7,12 @@ from typing import Any
 import pytest
 from agent.doctor.doctor_samples import bad, only
 from eip_agent.doctor import local, sight
-from eip_agent.doctor.resources import failed_along, judge_chance
+from eip_agent.doctor.resources import judge_chance
 from eip_agent.remember.sight import Chance, PacemakerView
 
 
-def here(
-    state: str,
-    failed: dict[str, str] | None = None,
-    could_run: bool | None = False,
-    **more: Any,
-) -> list[tuple[str, str]]:
-    chances = {"eip": Chance(could_run)}
-    return bad(local.check_here(PacemakerView(state, "n1", **more), failed or {}, chances))
+def here(state: str, **more: Any) -> list[tuple[str, str]]:
+    return bad(local.check_here(PacemakerView(state, "n1", **more)))
 
 
 def test_this_node_in_pacemakers_eyes() -> None:
@@ -29,48 +23,6 @@ def test_this_node_in_pacemakers_eyes() -> None:
     unknown = here("unknown", unreadable="crm_mon: exit status 4: Permission denied")
     assert unknown[0] == ("failure", unknown[0][1])
     assert "exit status 4: Permission denied" in unknown[0][1]
-
-
-def test_a_failure_here_counts_for_all_that_start_and_stop_together() -> None:
-    assert here("online", {"eip": "eip"})[0][1].startswith("eip has failed on this node")
-    assert (
-        "app, which starts and stops with eip, has failed" in here("online", {"app": "eip"})[0][1]
-    )
-
-
-@pytest.mark.parametrize(
-    ("could_run", "level"), [(False, ["failure"]), (None, ["warning"]), (True, [])]
-)
-def test_a_failure_that_pacemaker_has_got_over_is_only_worth_a_note(
-    could_run: bool | None, level: list[str]
-) -> None:
-    assert [level for level, _ in here("online", {"eip": "eip"}, could_run)] == level
-
-
-FAILED_MEMBER = """<r><resources><group id="web">
-<resource id="eip"><node name="n1"/></resource><resource id="app"><node name="n1"/></resource>
-</group><resource id="alone"/><clone id="c"><resource id="db:0"/><resource id="db:1"/></clone>
-</resources></r>"""
-
-
-@pytest.mark.parametrize(
-    ("failed", "watched", "found"),
-    [
-        ({"app"}, ["eip"], {"app": "eip"}),
-        ({"app"}, ["web"], {"app": "web"}),
-        ({"eip"}, ["eip"], {"eip": "eip"}),
-        ({"alone"}, ["eip"], {}),
-        ({"eip_app"}, ["eip"], {}),
-        ({"db"}, ["db"], {"db": "db"}),
-        ({"db"}, ["c"], {"db": "c"}),
-        (set(), ["web"], {}),
-    ],
-)
-def test_what_fails_along_is_found(
-    failed: set[str], watched: list[str], found: dict[str, str]
-) -> None:
-    view = PacemakerView("online", "n1", failed_here=frozenset(failed))
-    assert failed_along(FAILED_MEMBER, view, watched) == found
 
 
 def sees(state: str = "online", looking: str = "ok", name: str = "n1") -> dict[str, Any]:
@@ -96,11 +48,9 @@ def test_the_agent_must_see_what_the_doctor_sees(answer: dict[str, Any], says: s
 
 
 def test_names_are_told_as_pacemaker_says_them() -> None:
-    assert sight.judge_name("HANA01", "", "hana01") is None
-    other, silent = sight.judge_name("n1", "", "ip-1"), sight.judge_name("", "no", "ip-1")
-    assert other is not None
+    assert not list(sight.judge_name("HANA01", "", "hana01"))
+    (other,), (silent,) = sight.judge_name("n1", "", "ip-1"), sight.judge_name("", "no", "ip-1")
     assert other.found == "Pacemaker calls this node n1, not ip-1"
-    assert silent is not None
     assert "no; taken for ip-1" in silent.found
     strange = PacemakerView("online", "n1", strange=("n 3",))
     assert "'n 3'" in only(sight.judge_strangers(strange))[1]
@@ -126,6 +76,6 @@ def test_a_failover_to_a_remote_node_is_none() -> None:
 def test_the_schedulers_word_and_what_it_does_not_say(
     chance: Chance, level: str, says: str
 ) -> None:
-    found = judge_chance("eip", chance, "n1")
+    found = judge_chance("eip", chance, "n1", ("n1", "n2"))
     assert found.level == level
     assert says in found.found

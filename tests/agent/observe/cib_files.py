@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.observe.cibs import primitive
+from eip_agent.observe.cib import Cib
 from eip_agent.observe.scheduler import answers
 from eip_agent.remember.sight import Chance
 from eip_agent.settings import Settings
@@ -111,7 +112,7 @@ class Files:
                 path.write_text(listed(fencer if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
-        return answers(settings, shown, str(self.scratch), holders=holders)[resource]
+        return answers(Cib.live(settings, str(self.scratch)), shown, holders)[resource]
 
 
 NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"

@@ -7,11 +7,9 @@ from dataclasses import replace
 import pytest
 from agent.observe.cib_files import EIP, Files
 from agent.observe.cibs import cib
-from eip_agent.observe.asking import NoAnswerError
-from eip_agent.observe.scheduler import answers, ask_scheduler
-from eip_agent.remember.sight import Chance
-
-SHOWN = "<pacemaker-result><nodes><node name='n2' online='true'/></nodes></pacemaker-result>"
+from eip_agent.calls.commands import NoAnswerError
+from eip_agent.observe.cib import Cib
+from eip_agent.observe.scheduler import unanswered
 
 
 def test_a_command_that_fails_is_no_answer_and_says_so_in_its_own_words(files: Files) -> None:
@@ -19,18 +17,17 @@ def test_a_command_that_fails_is_no_answer_and_says_so_in_its_own_words(files: F
     refused.write_text("#!/bin/sh\necho 'Call failed (-13): Permission denied' >&2\nexit 4\n")
     refused.chmod(0o755)
     settings = replace(files.settings("n2", ("eip", "web")), cibadmin=str(refused))
-    why = r"^cibadmin failed with 4: Call failed \(-13\): Permission denied$"
+    why = r"^cibadmin: exit status 4: Call failed \(-13\): Permission denied$"
     with pytest.raises(NoAnswerError, match=why):
-        answers(settings, SHOWN, str(files.scratch))
-    unknown = Chance(None, None, "cibadmin failed with 4: Call failed (-13): Permission denied")
-    found = ask_scheduler(settings, SHOWN, str(files.scratch))
-    assert found == {"eip": unknown, "web": unknown}
+        Cib.live(settings, str(files.scratch))
 
 
 def test_a_missing_command_is_no_answer(files: Files) -> None:
     settings = replace(files.settings("n2", ("eip",)), cibadmin="/nowhere/cibadmin")
-    with pytest.raises(NoAnswerError, match=r"^cibadmin cannot be run: No such file or directory$"):
-        answers(settings, SHOWN, str(files.scratch))
+    with pytest.raises(
+        NoAnswerError, match=r"^cibadmin: cannot be run: No such file or directory$"
+    ):
+        Cib.live(settings, str(files.scratch))
 
 
 def test_a_cib_that_is_not_shown_as_a_whole_is_not_simulated(files: Files) -> None:
@@ -46,8 +43,7 @@ def test_a_cib_of_which_acls_hide_a_part_is_not_simulated(files: Files) -> None:
         files.ask(cib(EIP), hidden="<constraints></constraints>")
 
 
-def test_a_reason_fits_a_report(files: Files) -> None:
-    settings = replace(files.settings("n2", ("eip",)), cibadmin="/\x1b" + "x" * 500)
-    why = ask_scheduler(settings, SHOWN, str(files.scratch))["eip"].why_not
+def test_a_reason_fits_a_report() -> None:
+    why = unanswered(["eip"], "\x1b" + "x" * 500)["eip"].why_not
     assert why.startswith("?xxx")
     assert len(why) == 120

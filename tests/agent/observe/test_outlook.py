@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
-from eip_agent.calls.commands import Ended
+from eip_agent.calls.commands import Ended, NoAnswerError
 from eip_agent.conclude.view import CHANCE_SECONDS, with_chance
-from eip_agent.observe.asking import NoAnswerError
+from eip_agent.observe.cib import Cib
 from eip_agent.observe.outlook import Outlook
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
@@ -31,6 +31,7 @@ class Asked:
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.observe.outlook.answers", self._ask)
         monkeypatch.setattr("eip_agent.observe.outlook.ended", self._show)
+        monkeypatch.setattr("eip_agent.observe.cib.ask", self._query)
         self.quorum, self.looked_at_quorum = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.answer, self.holders = READY, dict[str, str]()
@@ -47,13 +48,13 @@ class Asked:
         self.looked_at_quorum += 1
         return Ended("corosync-quorumtool", 0, f"Date: {self.now}\n{self.quorum}")
 
-    def _ask(
-        self, _settings: Settings, _text: str, folder: str, *, holders: dict[str, str]
-    ) -> dict[str, Chance]:
+    def _query(self, *_: str) -> Ended:
+        text = f'<cib num_updates="{self.updates}" epoch="3" have-quorum="1">{self.cib}</cib>'
+        return Ended("cibadmin", 0, text)
+
+    def _ask(self, cib: Cib, _text: str, holders: dict[str, str]) -> dict[str, Chance]:
         self.holders = holders
-        assert Path(folder).stat().st_mode & 0o777 == 0o700
-        version = f'<cib num_updates="{self.updates}" epoch="3" have-quorum="1">'
-        Path(folder, "cib.xml").write_text(self.cib.replace("<cib", f"{version}<cib"))
+        assert Path(cib.path).parent.stat().st_mode & 0o777 == 0o700
         self.at.append(self.now)
         self.now += self.takes
         if self.refuses:
@@ -178,7 +179,7 @@ def test_a_slow_scheduler_gets_longer_pauses_up_to_a_bound(
 
 def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: Asked) -> None:
     asked.for_seconds(60)
-    asked.refuses = "cibadmin failed with 4: Permission denied"
+    asked.refuses = "cibadmin: exit status 4: Permission denied"
     asked.shows("acls")
     asked.for_seconds(10)
     assert len(asked.at) >= 4

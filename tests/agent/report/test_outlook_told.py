@@ -26,6 +26,6 @@ def test_a_report_says_what_the_scheduler_would_do_and_why_it_does_not_know(
 
     (node.folder / "cibadmin").write_text("#!/bin/sh\necho Permission denied >&2\nexit 4\n")
     node.write_cluster(links_up=True, start_failed=True)
-    unknown = {"why_not": "cibadmin failed with 4: Permission denied"}
+    unknown = {"why_not": "cibadmin: exit status 4: Permission denied"}
     wait_until(lambda: said(node) == unknown, "that it cannot be asked is told")
     assert "Asking Pacemaker's scheduler fails" in node.log()

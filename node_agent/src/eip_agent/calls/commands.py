@@ -6,11 +6,20 @@ What a command that fails says of it is kept: whoever asks it says so, instead o
 from __future__ import annotations
 
 import os
+import re
+import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+COMMAND_SECONDS = 5.0
 _LONGEST_TROUBLE = 200
+_LONGEST_ANSWER = 8 * 2**20  # parsed, it takes many times as much memory
+_ERROR = re.compile(r"<error>([^<]*)</error>")
+
+
+class NoAnswerError(Exception):
+    """A command gave no answer; the message says which one, and why."""
 
 
 @dataclass(frozen=True)
@@ -65,3 +74,19 @@ def ended(
         return Ended(name, None, "", f"cannot be run: {error.strerror}")
     texts = (text.decode("utf-8", "replace") for text in (done.stdout, done.stderr))
     return Ended(name, done.returncode, *texts)
+
+
+def ask(
+    program: str,
+    *arguments: str,
+    good: Collection[int] = (0,),
+    seconds: float = COMMAND_SECONDS,
+    environment: Mapping[str, str] | None = None,
+) -> Ended:
+    """Runs a program as the settings name it; raises `NoAnswerError` unless its status is good."""
+    done = ended([*shlex.split(program), *arguments], seconds, environment)
+    if done.status not in good:
+        raise NoAnswerError(done.trouble(" ".join(_ERROR.findall(done.output))))
+    if len(done.output) > _LONGEST_ANSWER:
+        raise NoAnswerError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
+    return done

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import re
-import tempfile
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
+from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.alerts import judge_alerts
-from eip_agent.doctor.asked import Asked, UnansweredError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.doctor.resources import judge_resource
+from eip_agent.doctor.resources import chances_of, judge_chance, judge_resource
 from eip_agent.doctor.sight import judge_acls
+from eip_agent.observe.cib import Cib
+from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.health import ATTRIBUTE
+from eip_agent.observe.pacemaker import options_of
 from eip_agent.observe.quorum import members, quorate_without
-
-if TYPE_CHECKING:
-    from eip_agent.calls.commands import Ended
-    from eip_agent.settings import Settings
+from eip_agent.observe.roles import base_name
+from eip_agent.observe.simulating import Case, Simulation, check_whole, fencing_option
+from eip_agent.remember.sight import PacemakerView
 
 _RIVALS = (
     "ocf:heartbeat:awseip",
@@ -27,10 +27,11 @@ _RIVALS = (
 )
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
-_LONGEST_INTERVAL_SECONDS = 60.0
 _TWO_NODES = 2
 _NEWER_NAME = "fencing-enabled"
 _FENCING = re.compile("stonith|fenc", re.IGNORECASE)
+_LOGGED = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTILINE)
+_INVALID = 78  # how `crm_verify` ends where it has complaints
 
 
 def check_corosync(cmap: str, quorum: str, policy: str = "") -> Iterator[Finding]:
@@ -104,66 +105,53 @@ def _lasting(text: str, quorum: str, policy: str) -> Finding:
     return (failure if len(needed) == len(without) else warning)(check, text, todo)
 
 
-def check_pacemaker(cib: Ended, watched: Sequence[str], settings: Settings) -> Iterator[Finding]:
-    """Judges what `cibadmin --query` prints, as Pacemaker's own tools resolve it.
-
-    Args:
-        cib: how that ended.
-        watched: the resources that the agent watches.
-        settings: name the tools, this node and its health checks.
-    """
-    with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
-        try:
-            asked = Asked(settings, cib, folder)
-        except UnansweredError as error:
-            todo = "systemctl start pacemaker; run doctor as root"
-            yield failure("Pacemaker", f"its configuration cannot be read: {error}", todo)
-            return
-        yield from _said_of("Pacemaker", _properties(asked))
-        yield from _said_of("Node health", _health(asked, settings))
-        yield from _said_of("Pacemaker ACLs", judge_acls(asked))
-        yield from _rivals(asked)
-        yield judge_alerts(asked.cib.find("configuration/alerts"), settings.socket)
-        for name in watched:
-            yield from _said_of(f"Resource {name}", judge_resource(asked, name))
+def check_pacemaker(cib: Cib, view: PacemakerView, holders: Mapping[str, str]) -> Iterator[Finding]:
+    """Judges the CIB as Pacemaker's own tools resolve it; `holders` are nodes, by resource."""
+    yield from _said_of("Pacemaker", _properties(cib, view))
+    yield from _said_of("Node health", _health(cib))
+    yield from _said_of("Pacemaker ACLs", judge_acls(cib))
+    yield from _rivals(cib)
+    yield judge_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
+    for name, chance in chances_of(cib, holders).items():
+        yield from _said_of(f"Resource {name}", judge_resource(cib, name, view.failed_here))
+        yield judge_chance(name, chance, cib.settings.node_name, view.node_ids)
 
 
 def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
     """The findings, and that there are no more where one of Pacemaker's tools gave no answer."""
     try:
         yield from findings
-    except UnansweredError as error:
+    except (NoAnswerError, OSError) as error:
         todo = "install pacemaker-cli-utils; run doctor as root"
         yield warning(check, f"not all of it could be checked: {error}", todo)
 
 
-def _properties(asked: Asked) -> Iterator[Finding]:
-    yield from _fencing(asked)
+def _properties(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
+    yield from _fencing(cib, view)
     for option, found in (
         ("maintenance-mode", "Pacemaker starts and stops nothing"),
         ("stop-all-resources", "Pacemaker runs nothing"),
     ):
-        if asked.options.get(option) == "true":
+        if options_of(cib.shown).get(option) == "true":
             text = f"{option} is on: {found}"
             yield failure("Pacemaker mode", text, f"pcs property set {option}=false")
-    if asked.graph().get("failed-start-offset") != "INFINITY":
+    if next(cib.transitions()).graph().get("failed-start-offset") != "INFINITY":
         text = "start-failure-is-fatal is false: a start that was refused is tried for ever"
         yield warning("Pacemaker mode", text, "pcs property unset start-failure-is-fatal")
-    policy = asked.options.get("no-quorum-policy", "unknown to crm_mon")
+    policy = options_of(cib.shown).get("no-quorum-policy", "unknown to crm_mon")
     yield ok("Pacemaker quorum policy", f"no-quorum-policy is {policy}")
 
 
-def _fencing(asked: Asked) -> Iterator[Finding]:
+def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
     """Fencing may be by devices or by the watchdog alone: Pacemaker itself tells if it has any."""
-    check, complaints = "Pacemaker fencing", asked.complaints()
-    # The newer name is shown by those versions only that know it.
-    name = next((n for n in (_NEWER_NAME, "stonith-enabled") if n in asked.options), "")
-    enabled = asked.options.get(name)
+    check, complaints = "Pacemaker fencing", _complaints(cib)
+    name = fencing_option(cib.shown)
+    enabled = options_of(cib.shown).get(name)
     about_fencing = [text for text in complaints if _FENCING.search(text)]
     if enabled == "true" and about_fencing:
         text = f"Pacemaker starts nothing: {about_fencing[0]}"
         todo = f"configure fencing, or pcs property set {name}=false"
-        if name != _NEWER_NAME and asked.option(_NEWER_NAME):
+        if name != _NEWER_NAME and cib.option(_NEWER_NAME):
             text += f"; {_NEWER_NAME} is set, but this version of Pacemaker does not know it"
         yield failure(check, text, todo)
     elif complaints:
@@ -174,38 +162,50 @@ def _fencing(asked: Asked) -> Iterator[Finding]:
         text = "no fencing: the arbiter keeps the address on one node, but it fences no data"
         yield note(check, text, "keep STONITH where nodes share state")
     elif enabled == "true" and not about_fencing:
-        yield from _fencers(asked)
+        yield from _fencers(cib, view)
     elif enabled is None:
         yield warning(check, "crm_mon does not say whether it is enabled", "look at pcs property")
 
 
-def _fencers(asked: Asked) -> Iterator[Finding]:
+def _complaints(cib: Cib) -> list[str]:
+    """What `crm_verify` calls an error; none where the configuration is valid."""
+    done = cib.ask("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
+    return (_LOGGED.findall(done.said) or [done.trouble()]) if done.status else []
+
+
+def _fencers(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
     """Pacemaker has no complaint even of a device that fences nobody."""
-    check, verdicts = "Pacemaker fencing", asked.unfenced()
+    check_whole(cib.root)
+    check, fencers = (
+        "Pacemaker fencing",
+        Fencers(Simulation(cib, cib.shown, cib.settings.resources)),
+    )
+    verdicts = {node: fencers.fence(Case(frozenset({node}), True), node) for node in view.members}
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
     for level, verdict in ((failure, False), (warning, None)):
         whys = sorted({why for able, why in verdicts.values() if able is verdict})
         if whys:
             yield level(check, "; ".join(whys), todo)
-    if all(able for able, _ in verdicts.values()):
+    if verdicts and all(able for able, _ in verdicts.values()):
         yield ok(check, f"enabled, and each node would be fenced: {', '.join(sorted(verdicts))}")
 
 
-def _health(asked: Asked, settings: Settings) -> Iterator[Finding]:
+def _health(cib: Cib) -> Iterator[Finding]:
+    settings = cib.settings
     if not settings.health_units + settings.health_tcp + settings.health_http:
         return
-    # An attribute beside the agent's own, whose value may be green now.
-    if asked.health_with(settings.node_name, f"{ATTRIBUTE}-doctor") != "red":
+    red = cib.with_attributes("red", {settings.node_name: {ATTRIBUTE: "red"}})
+    if red.shown.find(f"nodes/node[@name='{settings.node_name}'][@health='red']") is None:
         text = "the agent checks this node's health, but Pacemaker takes no notice"
         todo = "pcs property set node-health-strategy=migrate-on-red"
         yield warning("Node health", text, todo)
 
 
-def _rivals(asked: Asked) -> Iterator[Finding]:
+def _rivals(cib: Cib) -> Iterator[Finding]:
     """Other agents that move addresses, by a template of their own or not."""
     found = {
-        (each.get("id", "?").split(":")[0], each.get("resource_agent", ""))
-        for each in asked.shown.iterfind("resources//resource")
+        (base_name(each), each.get("resource_agent", ""))
+        for each in cib.shown.iterfind("resources//resource")
         if each.get("resource_agent") in _RIVALS
     }
     for name, agent in sorted(found):

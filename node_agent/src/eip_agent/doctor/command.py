@@ -13,19 +13,18 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.calls import commands
 from eip_agent.calls.aws import Credentials
-from eip_agent.calls.commands import Ended, ended
-from eip_agent.doctor import cluster, local, region, resources, sight
+from eip_agent.doctor import cluster, local, region, sight
 from eip_agent.doctor.finding import Finding, exit_status, failure, ok, worst
-from eip_agent.observe.looking import explained, own_name
-from eip_agent.observe.pacemaker import cluster_option, own_nodes, parse_crm_mon
-from eip_agent.observe.scheduler import ask_scheduler, unanswered
+from eip_agent.observe.cib import Cib
+from eip_agent.observe.looking import Looking
+from eip_agent.observe.pacemaker import options_of
 from eip_agent.settings import Settings, SettingsError, load_settings
 
 if TYPE_CHECKING:
-    from eip_agent.remember.sight import Chance, PacemakerView
+    from eip_agent.remember.sight import PacemakerView
 
-_COMMAND_SECONDS = 5.0
 _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
 
 
@@ -54,8 +53,7 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
     except SettingsError as error:
         findings.append(failure("Settings", str(error), f"edit {config}: see eip-agent.conf(5)"))
         settings, usable = Settings(node_name=os.uname().nodename), False
-    crm_mon = shlex.split(settings.crm_mon)
-    versions = _ask([*crm_mon, "--version"]), _ask(["corosync", "-v"])
+    versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
     findings += local.check_versions(tuple(sys.version_info[:3]), *versions)
     answer = None
     try:
@@ -64,78 +62,44 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
     except NoAnswerError as error:
         findings.append(local.no_agent(str(error), refused=error.refused))
     findings += _about_the_socket(settings.socket)
-    findings += local.check_service(_ask(["systemctl", "is-enabled", "eip-agent.service"]).strip())
-    quorum = _ask([*shlex.split(settings.corosync_quorumtool), "-s"])
-    shown = _ended([*crm_mon, "-1", "--output-as=xml"])
-    policy = cluster_option(shown.output, "no-quorum-policy")
-    findings += cluster.check_corosync(_ask(["corosync-cmapctl"]), quorum, policy)
-    settings, about = _in_pacemakers_words(settings, shown, answer)
-    findings += about
+    findings += local.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
+    looking = Looking(settings, lambda *_, **__: None)
+    view, _ = looking.look(settings.node_name)
+    name = view.node_name or settings.node_name
+    findings += sight.judge_name(name, looking.naming.trouble, settings.node_name)
+    settings = dataclasses.replace(settings, node_name=name)
+    findings += _about_the_cluster(settings, view, _holders(answer or {}))
+    findings += sight.judge_strangers(view)
+    findings += local.check_here(view)
+    findings += sight.judge_agents_sight(answer or {}, view)
     return findings + (region.examine(settings, fixed, answer) if usable else [])
 
 
-def _in_pacemakers_words(
-    settings: Settings, done: Ended, answer: Mapping[str, Any] | None
-) -> tuple[Settings, list[Finding]]:
-    """What Pacemaker says, and the settings with the name that it gives this node."""
-    findings: list[Finding] = []
-    if own_nodes(done.output):
-        name, trouble = own_name(settings)
-        about_name = sight.judge_name(name, trouble, settings.node_name)
-        findings += [about_name] if about_name else []
-        settings = dataclasses.replace(settings, node_name=name or settings.node_name)
-    seen = parse_crm_mon(done.output, settings.node_name, settings.resources)
-    view = explained(seen, done)
-    if view.node_name:
-        settings = dataclasses.replace(settings, node_name=view.node_name)
-    cib = _ended([*shlex.split(settings.cibadmin), "--query"])
-    findings += cluster.check_pacemaker(cib, settings.resources, settings)
-    findings += sight.judge_strangers(view)
-    chances = chances_of(settings, done, view, _holders(answer))
-    failed = resources.failed_along(done.output, view, settings.resources)
-    findings += local.check_here(view, failed, chances)
-    findings += failovers(settings, chances, view)
-    if answer is not None:
-        findings += sight.judge_agents_sight(answer, view)
-    return settings, findings
-
-
-def chances_of(
-    settings: Settings, shown: Ended, view: PacemakerView, holders: Mapping[str, str]
-) -> dict[str, Chance]:
-    """What Pacemaker's scheduler says: nobody else can tell whether a failover would work."""
-    if not view.node_name:
-        return unanswered(settings.resources, view.unreadable or "Pacemaker does not answer")
-    with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
-        return ask_scheduler(settings, shown.output, folder, holders=holders)
-
-
-def _holders(answer: Mapping[str, Any] | None) -> dict[str, str]:
-    """By resource, the node that holds its address as the running agent knows it."""
-    names = (answer or {}).get("node_names", {})
-    addresses = (answer or {}).get("addresses", {})
-    return {
-        name: names.get(raw["holder"], raw["holder"])
-        for name, raw in addresses.items()
-        if raw.get("holder")
-    }
-
-
-def failovers(
-    settings: Settings, chances: Mapping[str, Chance], view: PacemakerView
+def _about_the_cluster(
+    settings: Settings, view: PacemakerView, holders: Mapping[str, str]
 ) -> list[Finding]:
-    """The findings about that."""
-    node = settings.node_name
-    known = view.node_ids
-    return [resources.judge_chance(name, chance, node, known) for name, chance in chances.items()]
+    """What Corosync's and Pacemaker's tools say."""
+    policy = ""
+    with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
+        try:
+            cib = Cib.live(settings, folder)
+            policy = options_of(cib.shown).get("no-quorum-policy", "")
+            found = list(cluster.check_pacemaker(cib, view, holders))
+        except (commands.NoAnswerError, OSError) as error:
+            todo = "systemctl start pacemaker; run doctor as root"
+            found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
+    quorum = _ask(settings.corosync_quorumtool, "-s")
+    return [*cluster.check_corosync(_ask("corosync-cmapctl"), quorum, policy), *found]
 
 
-def _ended(command: list[str]) -> Ended:
-    return ended(command, _COMMAND_SECONDS)
+def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
+    """By resource, the node that holds its address as the running agent knows it."""
+    names, addresses = answer.get("node_names", {}), answer.get("addresses", {})
+    return {name: names.get(raw["holder"], "") for name, raw in addresses.items()}
 
 
-def _ask(command: list[str]) -> str:
-    return _ended(command).output
+def _ask(program: str, *arguments: str) -> str:
+    return commands.ended([*shlex.split(program), *arguments], commands.COMMAND_SECONDS).output
 
 
 def _about_the_socket(path: str) -> list[Finding]:

@@ -12,7 +12,7 @@ from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import DYNAMODB, EVENTS, remedy
 
 if TYPE_CHECKING:
-    from eip_agent.remember.sight import Chance, PacemakerView
+    from eip_agent.remember.sight import PacemakerView
 
 _OLDEST_PYTHON = (3, 9)
 _OLDEST_PACEMAKER, _WELL_KNOWN_PACEMAKER = (2, 0, 3), (2, 1, 3)
@@ -134,16 +134,8 @@ def check_service(state: str) -> Iterator[Finding]:
         yield ok("Service", f"eip-agent.service is {state}")
 
 
-def check_here(
-    view: PacemakerView, failed: Mapping[str, str], chances: Mapping[str, Chance]
-) -> Iterator[Finding]:
-    """Judges this node in Pacemaker's eyes.
-
-    Args:
-        view: what `crm_mon` showed.
-        failed: what has failed here, and the watched resource that starts and stops with it.
-        chances: by watched resource, what Pacemaker's scheduler says of it.
-    """
+def check_here(view: PacemakerView) -> Iterator[Finding]:
+    """Judges this node in Pacemaker's eyes."""
     if view.state == "offline":
         text = "Pacemaker does not answer on this node"
         yield failure("This node", text, "systemctl start pacemaker")
@@ -159,14 +151,3 @@ def check_here(
         yield warning("This node", text, "look at the health attributes: crm_mon -A")
     else:
         yield ok("This node", "online in Pacemaker")
-    for name, watched in failed.items():
-        along = f", which starts and stops with {watched}," if name != watched else ""
-        text = f"{name}{along} has failed on this node: Pacemaker"
-        todo = f"find the reason (crm_mon -1), then crm_resource --cleanup --resource {name}"
-        could_run = chances[watched].could_run if watched in chances else None
-        if could_run:
-            yield note("This node", f"{text} would run {watched} here all the same", todo)
-        elif could_run is None:
-            yield warning("This node", f"{text} may not start {watched} here", todo)
-        else:
-            yield failure("This node", f"{text} does not start {watched} here", todo)

@@ -4,35 +4,36 @@ from __future__ import annotations
 
 import re
 import xml.etree.ElementTree as ET
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from eip_agent.doctor.asked import places
+from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
+from eip_agent.observe.cib import Cib
+from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
+from eip_agent.observe.scheduler import answers, unanswered
 
 if TYPE_CHECKING:
-    from eip_agent.doctor.asked import Asked
-    from eip_agent.remember.sight import Chance, PacemakerView
+    from eip_agent.remember.sight import Chance
 
 START_TIMEOUT_SECONDS, LEAST_START_TIMEOUT_SECONDS = 60.0, 20.0
 """The stack's StartTimeoutSeconds, by default and at least; a node cannot see its own value."""
 
 RESOURCE_AGENT = "ocf:eip-arbiter:eip"
 _LONGEST_INTERVAL_SECONDS = 60.0
-_TRUE = ("true", "yes", "on", "1", "y")
+TRUE = ("true", "yes", "on", "1", "y")
 
 
-def judge_chance(
-    name: str, chance: Chance, node: str, members: Collection[str] | None = None
-) -> Finding:
-    """Judges what Pacemaker's scheduler says of a resource; what it does not say is no yes.
+def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
+    """What Pacemaker's scheduler says of the watched resources; unknown where it does not."""
+    try:
+        return answers(cib, cib.crm_mon, holders)
+    except (NoAnswerError, OSError) as error:
+        return unanswered(cib.settings.resources, str(error))
 
-    Args:
-        name: the resource.
-        chance: what it says.
-        node: this node.
-        members: the cluster's own nodes, None where they are not known.
-    """
+
+def judge_chance(name: str, chance: Chance, node: str, members: Collection[str]) -> Finding:
+    """Judges what the scheduler says of a resource on this node; what it does not say is no yes."""
     check = f"Failover of {name}"
     todo = f"mend that; look at crm_resource --why --resource {name}, and pcs constraint"
     if chance.could_run is False:
@@ -47,129 +48,107 @@ def judge_chance(
     if not chance.next_node:
         text = f"no node would take {name} over now: {chance.why_not}"
         return failure(check, text, f"{todo}; run doctor on the other nodes")
-    if members is not None and chance.next_node not in members:
+    if members and chance.next_node not in members:
         text = f"now it would go to {chance.next_node}, a remote node, where no address can go"
         return failure(check, text, f"pcs constraint location {name} avoids {chance.next_node}")
     text = f"Pacemaker's scheduler would run it here; now it would go to {chance.next_node}"
     return ok(check, text)
 
 
-def top_of(resources: ET.Element | None, name: str) -> ET.Element | None:
-    """The outermost group, clone, bundle or resource in which a resource is."""
-    tops = () if resources is None else resources
-    return next((top for top in tops if name in map(identity, top.iter())), None)
-
-
-def identity(element: ET.Element) -> str:
-    """A resource's name; a clone's instance is `eip:0`."""
-    return element.get("id", "").split(":")[0]
-
-
-def along_with(resources: ET.Element | None, name: str) -> list[str]:
-    """The primitives that start and stop with a resource, itself among them."""
-    top = top_of(resources, name)
-    if top is None:
-        return []
-    around = next((g for g in top.iter("group") if name in map(identity, g.iter())), None)
-    if around is None:
-        around = next(each for each in top.iter() if identity(each) == name)
-    return list(dict.fromkeys(identity(each) for each in around.iter("resource")))
-
-
-def failed_along(crm_mon: str, view: PacemakerView, watched: Iterable[str]) -> dict[str, str]:
-    """What has failed on this node, by the watched resource that starts and stops with it."""
-    if not view.failed_here:
-        return {}
-    shown = ET.fromstring(crm_mon).find("resources")  # noqa: S314 - it was parsed before
-    return {
-        member: name
-        for name in watched
-        for member in along_with(shown, name)
-        if member in view.failed_here
-    }
-
-
-def judge_resource(asked: Asked, name: str) -> Iterator[Finding]:
-    """Judges one watched resource."""
+def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Finding]:
+    """Judges one watched resource; `failed` is what has failed on this node."""
     check = f"Resource {name}"
-    top = top_of(asked.resources, name)
+    top = top_of(cib.shown, name)
     if top is None:
         todo = f"pcs resource create {name} {RESOURCE_AGENT} op start timeout=60s monitor"
         todo += " interval=10s meta multiple-active=block; or correct `resources`"
         yield failure(check, "the agent watches it, but Pacemaker does not know it", todo)
         return
-    members = along_with(asked.resources, name)
-    copies = [each for each in top.iter("resource") if identity(each) in members]
-    stickiness = asked.meta(name, "resource-stickiness")
+    copies = copies_of(top, whole_of(cib.shown, name))
+    members = list(dict.fromkeys(map(base_name, copies)))
+    # Whether that keeps it from running here is the scheduler's answer.
+    for member in sorted(set(members).intersection(failed)):
+        todo = f"find the reason (crm_mon -1), then crm_resource --cleanup --resource {member}"
+        yield note(check, f"{member} has failed on this node", todo)
+    stickiness = cib.meta(name, "resource-stickiness")
     # Without a value it is 1 for a clone.
     if stickiness == "0" or (not stickiness and top.tag != "clone"):
         text = "resource-stickiness is 0: the service moves back when a failed node returns"
-        of = asked.carrier(name, "resource-stickiness") if stickiness else ""
+        of = _carrier(cib, name, "resource-stickiness") if stickiness else ""
         todo = f"pcs resource meta {of}" if of else "pcs resource defaults update"
         yield warning(check, text, f"{todo} resource-stickiness=INFINITY")
-    yield from _kept_from_running(asked, name, copies)
-    yield from _everywhere(asked, name, top)
-    yield from _remote(asked, name, top)
-    ours = {identity(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
+    yield from _kept_from_running(cib, name, copies)
+    yield from _everywhere(cib, name, top)
+    yield from _remote(cib, name, top)
+    ours = {base_name(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
     if not ours:
         yield note(check, f"watched as it is, without {RESOURCE_AGENT}")
     for member in sorted(ours):
-        yield from _our_resource(asked, check, member)
+        yield from _our_resource(cib, check, member)
     for member in members:
         if member not in ours and top.tag in ("resource", "group"):
-            yield from _restarted_twice(asked, member)
-    yield from _bans(asked, {name, identity(top), *members})
+            yield from _restarted_twice(cib, member)
+    yield from _bans(cib, {name, base_name(top), *members})
 
 
-def _kept_from_running(asked: Asked, name: str, copies: list[ET.Element]) -> Iterator[Finding]:
+def _kept_from_running(cib: Cib, name: str, copies: list[ET.Element]) -> Iterator[Finding]:
     """Parts that are disabled, blocked or not managed."""
     check = f"Resource {name}"
-    disabled = {identity(e) for e in copies if e.get("target_role", "").lower() == "stopped"}
-    parts = list(dict.fromkeys(map(identity, copies)))
+    disabled = {base_name(e) for e in copies if e.get("target_role", "").lower() == "stopped"}
+    parts = list(dict.fromkeys(map(base_name, copies)))
     if disabled and parts[0] in disabled:
-        yield failure(check, "its target-role is Stopped", _enable(asked, parts[0]))
+        yield failure(check, "its target-role is Stopped", _enable(cib, parts[0]))
     elif disabled:
         text = f"{', '.join(sorted(disabled))} is disabled, and what follows it does not run"
-        yield note(check, text, f"{_enable(asked, min(disabled))}, unless that is meant")
+        yield note(check, text, f"{_enable(cib, min(disabled))}, unless that is meant")
     for part in parts:
-        its = [e for e in copies if identity(e) == part]
+        its = [e for e in copies if base_name(e) == part]
         if any(e.get("blocked") == "true" for e in its):
             text = f"Pacemaker has blocked {part}: it could not be stopped, or runs more than once"
             todo = f"look at crm_mon -1, then crm_resource --cleanup --resource {part}"
             yield failure(check, text, todo)
         elif any(e.get("managed") == "false" for e in its):
             text = f"Pacemaker does not manage {'it' if part == name else part}"
-            yield failure(check, text, _manage(asked, part))
+            yield failure(check, text, _manage(cib, part))
 
 
-def _enable(asked: Asked, part: str) -> str:
+def _enable(cib: Cib, part: str) -> str:
     """What to type where it counts: the group may be disabled, and not its member."""
-    of = asked.carrier(part, "target-role")
+    of = _carrier(cib, part, "target-role")
     return f"pcs resource enable {of}" if of else "pcs resource defaults update target-role="
 
 
-def _manage(asked: Asked, part: str) -> str:
-    if asked.meta(part, "maintenance").lower() in _TRUE:
-        return _without(asked, part, "maintenance")
-    if asked.meta(part, "is-managed").lower() not in ("", *_TRUE):
-        return _without(asked, part, "is-managed")
+def _manage(cib: Cib, part: str) -> str:
+    if cib.meta(part, "maintenance").lower() in TRUE:
+        return _without(cib, part, "maintenance")
+    if cib.meta(part, "is-managed").lower() not in ("", *TRUE):
+        return _without(cib, part, "is-managed")
     return "end the maintenance of the cluster or of the node that it runs on"
 
 
-def _without(asked: Asked, part: str, name: str) -> str:
-    of = asked.carrier(part, name)
+def _without(cib: Cib, part: str, name: str) -> str:
+    of = _carrier(cib, part, name)
     if of:
         return f"crm_resource --resource {of} --meta --delete-parameter {name}"
     return f"pcs resource defaults update {name}="
 
 
-def _everywhere(asked: Asked, name: str, top: ET.Element) -> Iterator[Finding]:
+def _carrier(cib: Cib, resource: str, name: str) -> str:
+    """The resource, group or clone whose own meta attribute counts; "" for the defaults."""
+    where = f"meta_attributes/nvpair[@name='{name}']"
+    for each in reversed(cib.root.findall("configuration/resources//*")):  # the innermost first
+        if each.find(where) is not None and any(e.get("id") == resource for e in each.iter()):
+            return each.get("id", "")
+    return resource if cib.root.find(f"configuration/rsc_defaults/{where}") is None else ""
+
+
+def _everywhere(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
     """A clone or a bundle that runs on several nodes at once: none of them is the address's."""
     check = f"Resource {name}"
     text = "it runs on several nodes at once: no node is the one that its address belongs to"
-    outer = identity(top)
+    outer = base_name(top)
     if top.tag == "clone" and _instances(top) > 1:
-        promoted = asked.meta(outer, "promoted-max") or asked.meta(outer, "master-max")
+        promoted = cib.meta(outer, "promoted-max") or cib.meta(outer, "master-max")
         if top.get("multi_state") != "true":
             todo = f"pcs resource meta {outer} clone-max=1; or watch another"
             yield warning(check, text, todo)
@@ -178,7 +157,7 @@ def _everywhere(asked: Asked, name: str, top: ET.Element) -> Iterator[Finding]:
                 check, text, f"pcs resource meta {outer} promoted-max=1; or watch another"
             )
     if top.tag == "bundle" and len(top.findall("replica")) > 1:
-        container = next(iter(asked.cib.find(f".//bundle[@id='{outer}']") or ()), None)
+        container = next(iter(cib.root.find(f".//bundle[@id='{outer}']") or ()), None)
         values = {} if container is None else container.attrib
         # With promoted replicas only the primitive tells which one is promoted.
         if values.get("promoted-max", values.get("masters")) != "1" or name == outer:
@@ -195,32 +174,32 @@ def _instances(clone: ET.Element) -> int:
     )
 
 
-def _remote(asked: Asked, name: str, top: ET.Element) -> Iterator[Finding]:
+def _remote(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
     """A resource on a remote or guest node, where there is no Corosync and so no agent."""
-    nodes = {n.get("name", "") for n in asked.shown.iterfind("nodes/node[@type='remote']")}
-    found = sorted(nodes.intersection(places(asked.resources, name)))
+    nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='remote']")}
+    found = sorted(nodes & placed_on(cib.shown, name))
     if found and top.tag != "bundle":
         text = f"it runs on {', '.join(found)}, a remote node: no agent reports from there"
         todo = f"pcs constraint location {name} avoids {found[0]}; or watch another"
         yield warning(f"Resource {name}", text, todo)
 
 
-def _restarted_twice(asked: Asked, name: str) -> Iterator[Finding]:
+def _restarted_twice(cib: Cib, name: str) -> Iterator[Finding]:
     """A copy that runs on after its node's Corosync died is found when that node comes back."""
-    runs = re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", asked.option("dc-version"))
+    runs = re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.option("dc-version"))
     if runs and tuple(map(int, runs.groups())) < (2, 1, 3):
         return  # it knows nothing better, as the doctor says of the version
-    if asked.meta(name, "multiple-active") in ("", "stop_start"):
+    if cib.meta(name, "multiple-active") in ("", "stop_start"):
         text = "when a node returns that still runs it, Pacemaker restarts the good copy too"
         todo = f"pcs resource meta {name} multiple-active=stop_unexpected"
         yield warning(f"Resource {name}", text, todo)
 
 
-def _our_resource(asked: Asked, check: str, name: str) -> Iterator[Finding]:
-    if asked.meta(name, "multiple-active") != "block":
+def _our_resource(cib: Cib, check: str, name: str) -> Iterator[Finding]:
+    if cib.meta(name, "multiple-active") != "block":
         text = "at the heal of a partition Pacemaker may restart or move the healthy copy"
         yield warning(check, text, f"pcs resource update {name} meta multiple-active=block")
-    operations = asked.operations(name)
+    operations = _operations(cib, name)
     if "start" not in operations:
         text = "Pacemaker would start it nowhere now, so the timeout of its start is not known"
         yield note(check, text, "run doctor again once it can")
@@ -230,6 +209,22 @@ def _our_resource(asked: Asked, check: str, name: str) -> Iterator[Finding]:
     if not 0 < interval <= _LONGEST_INTERVAL_SECONDS:
         text = f"its monitor's interval is {f'{interval:g}s' if interval else 'not set'}"
         yield warning(check, text, f"pcs resource update {name} op monitor interval=10s")
+
+
+def _operations(cib: Cib, name: str) -> dict[str, Mapping[str, str]]:
+    """What the scheduler gives to each operation if a resource moves; empty if it could not."""
+    for after in cib.transitions(placed_on(cib.shown, name)):
+        found: dict[str, Mapping[str, str]] = {}
+        for action in after.graph().iter("rsc_op"):
+            task, values = action.get("operation", ""), action.find("attributes")
+            if values is None or name not in map(base_name, action.iterfind("primitive")):
+                continue
+            # A probe is a monitor without an interval.
+            if task != "monitor" or _seconds(values.attrib, "interval"):
+                found[task] = values.attrib
+        if "start" in found:
+            return found
+    return {}
 
 
 def _start(check: str, name: str, seconds: float) -> Finding:
@@ -250,13 +245,13 @@ def _seconds(operation: Mapping[str, str], name: str) -> float:
     return int(text) / 1000 if text.isdigit() else 0.0
 
 
-def _bans(asked: Asked, names: set[str]) -> Iterator[Finding]:
+def _bans(cib: Cib, names: set[str]) -> Iterator[Finding]:
     """Constraints that keep a resource off a node, and what a move by hand left behind."""
     check = "Pacemaker constraints"
-    for ban in asked.shown.iterfind("bans/ban"):
+    for ban in cib.shown.iterfind("bans/ban"):
         name, node = ban.get("resource", "?"), ban.get("node", "?")
         if name in names:
-            constraint = _constraint_of(asked, ban.get("id", "?"))
+            constraint = _constraint_of(cib, ban.get("id", "?"))
             role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
             text = f"{constraint} keeps {role}{name} off {node}"
             if constraint.startswith("cli-ban"):
@@ -264,14 +259,14 @@ def _bans(asked: Asked, names: set[str]) -> Iterator[Finding]:
                 yield warning(check, text, f"crm_resource --clear --resource {name}")
             else:
                 yield note(check, text, f"pcs constraint delete {constraint}, unless that is meant")
-    for location in asked.cib.iterfind("configuration/constraints/rsc_location"):
+    for location in cib.root.iterfind("configuration/constraints/rsc_location"):
         name, left = location.get("rsc", "?"), location.get("id", "")
         if name in names and left.startswith("cli-prefer"):
             text = f"a move by hand left the constraint {left}"
             yield warning(check, text, f"crm_resource --clear --resource {name}")
 
 
-def _constraint_of(asked: Asked, shown: str) -> str:
+def _constraint_of(cib: Cib, shown: str) -> str:
     """The constraint's id; of one with rules `crm_mon` shows the rule's."""
-    around = asked.cib.find(f"configuration/constraints/rsc_location/rule[@id='{shown}']/..")
+    around = cib.root.find(f"configuration/constraints/rsc_location/rule[@id='{shown}']/..")
     return shown if around is None else around.get("id", shown)

@@ -6,16 +6,17 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
+from eip_agent.doctor.resources import TRUE, chances_of
+from eip_agent.observe.cib import Cib, parsed
 from eip_agent.remember.sight import Chance
 
 if TYPE_CHECKING:
-    from eip_agent.doctor.asked import Asked
     from eip_agent.remember.sight import PacemakerView
 
 USER = "eip-agent"
 RIGHTS = "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
-_TRUE = ("true", "yes", "on", "1", "y")
 _NAMESPACE = "http://clusterlabs.org/ns/pacemaker/access/"
 _WRITTEN = ("configuration/constraints", "status")
 """What the agent has Pacemaker change: it follows an order, and forgets a refused start."""
@@ -43,24 +44,25 @@ def judge_agents_sight(answer: Mapping[str, Any], view: PacemakerView) -> Iterat
         yield ok(check, f"the agent sees Pacemaker as you do: this node is {theirs}")
 
 
-def judge_acls(asked: Asked) -> Iterator[Finding]:
+def judge_acls(cib: Cib) -> Iterator[Finding]:
     """Judges what Pacemaker's ACLs let the agent do, by Pacemaker's own evaluation of them."""
     check = "Pacemaker ACLs"
-    if asked.option("enable-acl").lower() not in _TRUE:
+    if not cib.option("enable-acl").lower().startswith(TRUE):
         return
-    marked = asked.access(USER)
+    access = cib.ask(cib.settings.cibadmin, "--query", "--user", USER, "--show-access=namespace")
+    marked = parsed(access.output, "cibadmin")
     denied = _first(marked, "denied")
     if denied is not None:
-        wrong = _misled(asked, _shown(marked, ""))
+        wrong = _misled(cib)
         if wrong:
             text = f"ACLs are on, and hide {denied} from the user {USER}: the agent sees too little"
-            yield failure(check, f"{text} of what decides where {wrong} runs", _permit(asked))
+            yield failure(check, f"{text} of what decides where {wrong} runs", _permit(cib))
             return
     refused = [path for path in _WRITTEN if not _writable(marked, path)]
     if refused:
         text = f"ACLs are on, and the user {USER} may read, but not write {' and '.join(refused)}:"
         text += " it can neither follow an order nor forget a refused start"
-        yield failure(check, text, _permit(asked))
+        yield failure(check, text, _permit(cib))
     elif denied is not None:
         text = f"ACLs are on, and hide {denied} from the user {USER}, which changes no answer"
         yield ok(check, text)
@@ -68,41 +70,26 @@ def judge_acls(asked: Asked) -> Iterator[Finding]:
         yield ok(check, f"ACLs are on, and let the user {USER} read and write what it has to")
 
 
-def _permit(asked: Asked) -> str:
+def _permit(cib: Cib) -> str:
     """What to type so that the agent may do all: a user that has a role cannot be created again."""
-    role = asked.cib.find(f"configuration/acls/acl_target[@id='{USER}']/role")
+    role = cib.root.find(f"configuration/acls/acl_target[@id='{USER}']/role")
     if role is not None:
         return f"pcs acl permission add {role.get('id')} {RIGHTS}"
     create = f"pcs acl role create eip-agent-role {RIGHTS}"
     return f"{create}; pcs acl user create {USER} eip-agent-role"
 
 
-def _misled(asked: Asked, shown: ET.Element | None) -> str:
+def _misled(cib: Cib) -> str:
     """The resource of which the scheduler says something else by what the agent is shown."""
-    right = asked.chances(asked.text)
-    seen = {} if shown is None else asked.chances(ET.tostring(shown, "unicode"))
-    for name, chance in right.items():
+    try:
+        seen = chances_of(cib.seen_by(USER), {})
+    except NoAnswerError:  # it is shown nothing at all
+        seen = {}
+    for name, chance in chances_of(cib, {}).items():
         other = seen.get(name, Chance())
         if (other.could_run, other.next_node) != (chance.could_run, chance.next_node):
             return name
     return ""
-
-
-def _shown(marked: ET.Element, mark: str) -> ET.Element | None:
-    """What Pacemaker shows of an element to whom the marks are about; None for nothing.
-
-    Of one that is hidden and has a part that is shown, there is its name and its id alone.
-    """
-    if marked.tag.startswith(f"{{{_NAMESPACE}"):
-        mark = marked.tag[len(_NAMESPACE) + 1 :].partition("}")[0]
-    parts = [part for each in marked if (part := _shown(each, mark)) is not None]
-    hidden = mark not in ("readable", "writable")
-    if hidden and not parts:
-        return None
-    kept = {name: value for name, value in marked.items() if name == "id" or not hidden}
-    shown = ET.Element(marked.tag.rpartition("}")[2], kept)
-    shown.extend(parts)
-    return shown
 
 
 def judge_strangers(view: PacemakerView) -> Iterator[Finding]:
@@ -113,15 +100,14 @@ def judge_strangers(view: PacemakerView) -> Iterator[Finding]:
         yield warning("Node names", text, todo)
 
 
-def judge_name(pacemakers: str, trouble: str, settings_name: str) -> Finding | None:
+def judge_name(pacemakers: str, trouble: str, settings_name: str) -> Iterator[Finding]:
     """Judges this node's name; `trouble` is why Pacemaker does not say it."""
     check = "Node name"
     if trouble:
         text = f"Pacemaker does not say what it calls this node: {trouble}"
-        return note(check, f"{text}; taken for {settings_name}")
-    if pacemakers.lower() != settings_name.lower():
-        return note(check, f"Pacemaker calls this node {pacemakers}, not {settings_name}")
-    return None
+        yield note(check, f"{text}; taken for {settings_name}")
+    elif pacemakers.lower() != settings_name.lower():
+        yield note(check, f"Pacemaker calls this node {pacemakers}, not {settings_name}")
 
 
 def _first(marked: ET.Element, mark: str) -> str | None:

@@ -7,17 +7,16 @@ one that is disabled, banned or failed does not. What neither can say is no yes.
 
 from __future__ import annotations
 
+import dataclasses
 import re
-import shlex
 import xml.etree.ElementTree as ET
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Optional
+from collections.abc import Iterable, Mapping
+from typing import Optional
 
-from eip_agent.observe.asking import NoAnswerError, parsed, run
-
-if TYPE_CHECKING:
-    from eip_agent.observe.simulating import Simulation
-    from eip_agent.settings import Settings
+from eip_agent.calls.commands import NoAnswerError, ask
+from eip_agent.observe.cib import parsed
+from eip_agent.observe.simulating import Case, Outcome, Simulation, failed_starts
+from eip_agent.observe.why_not import failure_of
 
 Verdict = tuple[Optional[bool], str]
 """Whether it would be fenced, and why not; None where nobody here knows, and why."""
@@ -27,8 +26,6 @@ _FENCER_SECONDS = 15.0
 
 _MOST_DEVICES = 8
 _WATCHDOG = "watchdog"
-_UNSET = (6, 105)
-"""How a query ends whose value is not set."""
 
 _OFF = re.compile(r"0*[a-z]*\Z")
 _BETWEEN = re.compile(r"[\s,;]+")
@@ -37,18 +34,33 @@ _BETWEEN = re.compile(r"[\s,;]+")
 class Fencers:
     """What fences nodes, as seen from one node."""
 
-    def __init__(self, settings: Settings, folder: str, simulation: Simulation) -> None:
-        self._settings, self._folder, self._simulation = settings, folder, simulation
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation, self._cib = simulation, simulation.cib
         self._listed: dict[str, frozenset[str]] = {}
         self._trouble = ""
 
-    def able(self, target: str, devices: Mapping[str, frozenset[str]]) -> Verdict:
-        """Whether a node that fails would be fenced, and why not or why nobody here knows.
+    def fence(self, case: Case, *more: str) -> Verdict:
+        """Whether all nodes would be fenced that have to be, before anything else starts.
 
-        Args:
-            target: the node.
-            devices: all devices, each with the nodes that are left and on which it would run.
+        A device that has failed to start, and is tried again, may be of no use.
         """
+        found = self._simulation.after(case)
+        targets = found.fenced.union(more)
+        verdict = self._all(targets, found)
+        failed = {each for each in failed_starts(self._simulation.now) if each[0] in found.devices}
+        if verdict[0] and targets and failed:
+            again = self._simulation.after(dataclasses.replace(case, banned=frozenset(failed)))
+            if not self._all(targets, again)[0]:
+                return None, failure_of(self._simulation.now, *min(failed))
+        return verdict
+
+    def _all(self, targets: Iterable[str], found: Outcome) -> Verdict:
+        left = {name: nodes - found.fenced for name, nodes in found.devices.items()}
+        verdicts = [self._one(node, left) for node in sorted(targets)]
+        return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, ""))
+
+    def _one(self, target: str, devices: Mapping[str, frozenset[str]]) -> Verdict:
+        """Whether one node would be fenced; `devices` tells on which nodes each would run."""
         running = {name: nodes - {target} for name, nodes in devices.items()}
         running = {name: nodes for name, nodes in running.items() if nodes}
         listed = self._list(target) if running else frozenset()
@@ -83,7 +95,7 @@ class Fencers:
 
     def _levels_for(self, target: str) -> list[ET.Element]:
         """The fencing levels by the node's name; else those by a pattern or by an attribute."""
-        cib = self._simulation.cib
+        cib = self._cib.root
         levels = cib.findall("configuration/fencing-topology/fencing-level")
         named = [each for each in levels if each.get("target", "").lower() == target.lower()]
         pairs = cib.iterfind(
@@ -101,10 +113,9 @@ class Fencers:
         """The devices that this node's fencer has for a node, or why it does not say."""
         # One that does not answer is not waited for a second time.
         if target not in self._listed and not self._trouble:
-            seconds = f"--timeout={_FENCER_SECONDS - 3:.0f}"
-            command = [*shlex.split(self._settings.stonith_admin), "--list", target, seconds]
+            query = "--list", target, f"--timeout={_FENCER_SECONDS - 3:.0f}", "--output-as=xml"
             try:
-                text = run([*command, "--output-as=xml"], self._folder, seconds=_FENCER_SECONDS)
+                text = ask(self._cib.settings.stonith_admin, *query, seconds=_FENCER_SECONDS).output
                 found = parsed(text, "stonith_admin").iter("item")
                 self._listed[target] = frozenset((item.text or "").strip() for item in found)
             except NoAnswerError as error:
@@ -116,37 +127,27 @@ class Fencers:
 
         This node's own fencer has spoken of what would run here.
         """
-        if nodes <= {self._settings.node_name}:
+        if nodes <= {self._cib.settings.node_name}:
             return False
         return self._covers(device, target)
 
     def _covers(self, device: str, target: str) -> bool | None:
-        check = self._parameter(device, "pcmk_host_check")
+        check = self._cib.parameter(device, "pcmk_host_check")
         if check == "none":
             return True
-        hosts = _BETWEEN.split(self._parameter(device, "pcmk_host_list"))
-        pairs = _BETWEEN.split(self._parameter(device, "pcmk_host_map"))
+        hosts = _BETWEEN.split(self._cib.parameter(device, "pcmk_host_list"))
+        pairs = _BETWEEN.split(self._cib.parameter(device, "pcmk_host_map"))
         names = {name.lower() for name in (*hosts, *(re.split("[:=]", pair)[0] for pair in pairs))}
         if check in ("", "static-list") and names - {""}:
             return target.lower() in names
         return None
 
-    def _parameter(self, device: str, name: str) -> str:
-        command = [*shlex.split(self._settings.crm_resource), "--resource", device]
-        return self._value([*command, "--get-parameter", name])
-
     def _has_watchdog(self, target: str, devices: Mapping[str, frozenset[str]]) -> bool:
         """Whether the node's own watchdog does it, which the others only wait for."""
-        query = ["crm_attribute", "--type", "crm_config", "--query", "--quiet", "--name"]
-        seconds = self._value([*query, "stonith-watchdog-timeout"])
-        if _OFF.match(seconds) or self._value([*query, "have-watchdog"]) != "true":
+        seconds = self._cib.option("stonith-watchdog-timeout")
+        if _OFF.match(seconds) or self._cib.option("have-watchdog") != "true":
             return False
         return _WATCHDOG not in devices or self._covers(_WATCHDOG, target) is not False
-
-    def _value(self, command: list[str]) -> str:
-        """What a query of the copy of the CIB prints; empty where nothing is set."""
-        path = self._simulation.path
-        return run(command, self._folder, none=_UNSET, CIB_file=path).strip()
 
 
 def _matches(pattern: str, name: str) -> bool:

@@ -15,7 +15,7 @@ from syslog import LOG_NOTICE, LOG_WARNING
 from typing import TYPE_CHECKING, Callable, Optional
 from urllib.parse import urlsplit
 
-from eip_agent.calls.commands import Ended, ended
+from eip_agent.calls.commands import COMMAND_SECONDS, Ended, ended
 from eip_agent.remember.board import Outcome
 
 if TYPE_CHECKING:
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 ATTRIBUTE = "#health-eip-agent"
 GREEN, RED = "green", "red"
-_COMMAND_SECONDS = 5.0
 _SAY_AGAIN_SECONDS, _ASK_AGAIN_SECONDS, _IDLE_SECONDS = 60.0, 5.0, 3600.0
 _NO_VALUE = "attribute does not exist"
 """What `attrd_updater --query` says where there is no value, in all versions. Its exit status does
@@ -105,7 +104,7 @@ class Health:
 
         A node that was red must not be called well for want of an answer.
         """
-        done = ended([*self._command, "--query"], _COMMAND_SECONDS)
+        done = ended([*self._command, "--query"], COMMAND_SECONDS)
         known, answered = judged(done)
         if not answered:
             if not self._wanting:
@@ -131,7 +130,7 @@ class Health:
 
     def _update(self, *arguments: str) -> bool:
         """Asks Pacemaker to change the attribute; what it answers to that is kept."""
-        done = ended([*self._command, *arguments], _COMMAND_SECONDS)
+        done = ended([*self._command, *arguments], COMMAND_SECONDS)
         if done.status == 0:
             self._telling.succeeded()
         else:

@@ -10,7 +10,7 @@ import dataclasses
 import shlex
 from typing import TYPE_CHECKING, Callable
 
-from eip_agent.calls.commands import ended
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.observe.pacemaker import NO_XML, own_nodes, parse_crm_mon
 from eip_agent.remember.board import Outcome
 
@@ -19,15 +19,13 @@ if TYPE_CHECKING:
     from eip_agent.remember.sight import PacemakerView
     from eip_agent.settings import Settings
 
-COMMAND_SECONDS = 5.0
-
 
 class Looking:
     """Asks Pacemaker how the cluster is; its name for this node, once in each life of Pacemaker."""
 
     def __init__(self, settings: Settings, say: Callable[..., None]) -> None:
         self._settings, self._say = settings, say
-        self._asking = Outcome("Asking Pacemaker for this node's name", say)
+        self.naming = Outcome("Asking Pacemaker for this node's name", say)
         self._name_is_known = False
 
     def look(self, node_name: str) -> tuple[PacemakerView, str]:
@@ -43,26 +41,20 @@ class Looking:
         if seen.node_name and seen.node_name != node_name:
             name = seen.node_name
             self._say("Pacemaker gives this node another name", name=name, instead_of=node_name)
-        return explained(seen, done), done.output
+        return _explained(seen, done), done.output
 
     def _ask_name(self) -> str:
-        name, trouble = own_name(self._settings)
-        if trouble:
-            self._asking.failed("unreadable", trouble)
-        else:
-            self._asking.succeeded()
+        done = ended([*shlex.split(self._settings.crm_node), "--name"], COMMAND_SECONDS)
+        name = done.output.strip() if done.status == 0 else ""
+        if name:
+            self.naming.succeeded()
             self._name_is_known = True
+        else:
+            self.naming.failed("unreadable", done.trouble())
         return name
 
 
-def own_name(settings: Settings) -> tuple[str, str]:
-    """What Pacemaker calls this node, empty where it does not say; and why it does not."""
-    done = ended([*shlex.split(settings.crm_node), "--name"], COMMAND_SECONDS)
-    name = done.output.strip()
-    return (name, "") if done.status == 0 and name else ("", done.trouble())
-
-
-def explained(seen: PacemakerView, done: Ended) -> PacemakerView:
+def _explained(seen: PacemakerView, done: Ended) -> PacemakerView:
     """A view that could not be read, with what the command that failed said of it."""
     if seen.state != "unknown" or done.status == 0:
         return seen

@@ -11,18 +11,19 @@ answer that nothing speaks against is confirmed at each look.
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import os
 import re
 import shlex
+import shutil
 import time
+import xml.etree.ElementTree as ET
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Callable
 
-from eip_agent.calls.commands import ended
+from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError, ended
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
-from eip_agent.observe.asking import COMMAND_SECONDS, NoAnswerError
+from eip_agent.observe.cib import Cib
 from eip_agent.observe.quorum import votes
 from eip_agent.observe.scheduler import answers, unanswered
 from eip_agent.remember.board import Outcome
@@ -117,12 +118,15 @@ class Outlook:
 
     def _ask(self) -> None:
         began, failing = time.monotonic(), self._board.glance().pacemaker.failing
-        self._clear_folder()
+        shutil.rmtree(self._folder, ignore_errors=True)  # the copies of last time
+        text = ""
         try:
             os.makedirs(self._folder, mode=0o700)
             # Pacemaker's own name for this node, whatever the machine's is.
             settings = dataclasses.replace(self._settings, node_name=self._board.glance().node_name)
-            chances = answers(settings, self._text, self._folder, holders=self._holders)
+            cib = Cib.live(settings, self._folder)
+            text = ET.tostring(cib.root, "unicode")
+            chances = answers(cib, self._text, self._holders)
         except (NoAnswerError, OSError) as error:
             self._asking.failed("no answer", str(error))
             chances = unanswered(self._settings.resources, str(error))
@@ -132,28 +136,12 @@ class Outlook:
         pause = min(_PAUSE_FACTOR * (over - began), _LONGEST_PAUSE_SECONDS)
         self._asked_at, self._not_before = began, over + pause
         unknown = any(None in (each.could_run, each.next_node) for each in chances.values())
-        cib = self._asked_about()
-        self._version = _version_of(cib)
-        lasts = _TIMED_SECONDS if _TIMED.search(cib) else _AT_LEAST_EVERY_SECONDS
+        self._version = _version_of(text)
+        lasts = _TIMED_SECONDS if _TIMED.search(text) else _AT_LEAST_EVERY_SECONDS
         self._at_least_every = _UNKNOWN_SECONDS if unknown else lasts
         tolerates = any(each.could_run for each in chances.values())
         tolerated = failing if tolerates else ()
         self._board.know(chances=chances, chances_at=began, tolerated=tolerated)
-
-    def _clear_folder(self) -> None:
-        """Removes the copies of last time, whoever was killed over them."""
-        with contextlib.suppress(OSError):
-            for name in os.listdir(self._folder):
-                os.unlink(os.path.join(self._folder, name))
-            os.rmdir(self._folder)
-
-    def _asked_about(self) -> str:
-        """The CIB of the last question; nothing where it did not come so far."""
-        try:
-            with open(os.path.join(self._folder, "cib.xml"), encoding="utf-8") as file:
-                return file.read()
-        except OSError:
-            return ""
 
 
 def _version_of(cib: str) -> list[str]:

@@ -29,27 +29,21 @@ _LATER = {"leading": "started", "incomplete": "stopped"}
 def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> PacemakerView:
     """Reads one output of `crm_mon -1 --output-as=xml`; whatever is unreadable is `unknown`."""
     try:
-        root = ET.fromstring(text)  # noqa: S314 - see the import
+        root = ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
         return PacemakerView(unreadable=NO_XML)
     status = root.find("status")
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
         return PacemakerView(state="offline")
-    # Pacemaker Remote, guest and bundle nodes are nobody's peers: they have no Corosync.
-    listed = {
-        node.get("name", ""): node
-        for node in root.iterfind("nodes/node")
-        if node.get("type", "member") == "member"
-    }
+    listed = _members(root)
     nodes = {name: node for name, node in listed.items() if NAME.match(name)}
     own = _spelled(node_name, nodes)
     if not own:
         return PacemakerView(unreadable=_why_not_seen(node_name, root, listed))
     node_name = own
     dc = root.find("summary/current_dc")
-    options = root.find("summary/cluster_options")
     view = PacemakerView(
-        state=_own_state(nodes[node_name], options),
+        state=_own_state(nodes[node_name], options_of(root)),
         node_name=node_name,
         strange=tuple(sorted(listed.keys() - nodes.keys())),
         dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
@@ -80,21 +74,21 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
 def own_nodes(text: str) -> tuple[str, ...]:
     """The cluster's own nodes that an output of `crm_mon` shows, as Pacemaker spells them."""
     try:
-        root = ET.fromstring(text)  # noqa: S314 - see the import
+        return tuple(_members(ET.fromstring(text)))  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
         return ()
+
+
+def _members(root: ET.Element) -> dict[str, ET.Element]:
+    """Pacemaker Remote, guest and bundle nodes are nobody's peers: they have no Corosync."""
     nodes = root.iterfind("nodes/node")
-    return tuple(n.get("name", "") for n in nodes if n.get("type", "member") == "member")
+    return {node.get("name", ""): node for node in nodes if node.get("type", "member") == "member"}
 
 
-def cluster_option(text: str, name: str) -> str:
-    """A cluster option in force as an output of `crm_mon` shows it, empty where it does not."""
-    try:
-        root = ET.fromstring(text)  # noqa: S314 - see the import
-    except ET.ParseError:
-        return ""
+def options_of(root: ET.Element) -> Mapping[str, str]:
+    """The cluster options in force, as far as `crm_mon` shows them."""
     options = root.find("summary/cluster_options")
-    return "" if options is None else options.get(name, "")
+    return {} if options is None else options.attrib
 
 
 def _spelled(name: str, nodes: Iterable[str]) -> str:
@@ -134,11 +128,10 @@ def parse_quorum_mode(text: str) -> str:
     return "unknown"
 
 
-def _own_state(node: ET.Element, options: ET.Element | None) -> str:
+def _own_state(node: ET.Element, options: Mapping[str, str]) -> str:
     if not is_true(node, "online") or is_true(node, "pending"):
         return "pending"
-    cluster_wide = options is not None and is_true(options, "maintenance-mode")
-    if cluster_wide or is_true(node, "maintenance"):
+    if options.get("maintenance-mode") == "true" or is_true(node, "maintenance"):
         return "maintenance"
     return "standby" if is_true(node, "standby") or is_true(node, "standby_onfail") else "online"
 

@@ -14,9 +14,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Callable
 
-from eip_agent.calls.commands import ended
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
-from eip_agent.observe.looking import COMMAND_SECONDS
 from eip_agent.observe.roles import base_name, ways_of
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Callable
 
-from eip_agent.calls.commands import ended
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.observe.pacemaker import parse_quorum_mode
 from eip_agent.remember.board import Outcome
 from eip_agent.remember.sight import NEVER, PacemakerView
@@ -18,7 +18,7 @@ from eip_agent.remember.sight import NEVER, PacemakerView
 if TYPE_CHECKING:
     from eip_agent.settings import Settings
 
-_COMMAND_SECONDS, _AGAIN_SECONDS = 5.0, 300.0
+_AGAIN_SECONDS = 300.0
 
 _ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
 """A node's id may fill its column of ten characters: Corosync derives it from an address then."""
@@ -73,7 +73,7 @@ class QuorumMode:
         who, (asked_for, at) = (seen.members, seen.node_ids), self._asked
         if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:
             return known
-        done = ended(self._command, _COMMAND_SECONDS)
+        done = ended(self._command, COMMAND_SECONDS)
         mode = parse_quorum_mode(done.output)
         if mode == "unknown":
             # A tool that fails says nothing of the quorum; the next look asks again.

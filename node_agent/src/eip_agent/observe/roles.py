@@ -99,7 +99,7 @@ def ways_in(top: ET.Element, name: str) -> list[Way]:
     """The ways in which `name` can run, none where this element knows nothing of it."""
     replicas = top.findall("replica")
     if not replicas:
-        copies = _copies(top, name)
+        copies = copies_of(top, name)
         return [Way(_by_name(copies))] if copies else []
     ways = []
     for replica in replicas:
@@ -117,20 +117,31 @@ def ways_in(top: ET.Element, name: str) -> list[Way]:
     return ways
 
 
+def top_of(root: ET.Element, name: str) -> ET.Element | None:
+    """The outermost group, clone, bundle or resource in which a resource is."""
+    return next((top for top in root.iterfind("resources/*") if name in _names_in(top)), None)
+
+
+def whole_of(root: ET.Element, name: str) -> str:
+    """What a resource starts and stops with: its group, or else itself."""
+    return next((base_name(each) for each in root.iter("group") if name in _names_in(each)), name)
+
+
 def family_of(root: ET.Element, name: str) -> frozenset[str]:
     """The names by which constraints may mean a resource: its group's and its clone's too."""
-    families = (
-        {base_name(each) for each in top.iter() if each.tag != "node"}
-        for top in root.iterfind("resources/*")
-    )
+    families = map(_names_in, root.iterfind("resources/*"))
     return frozenset().union(*(family for family in families if name in family))
 
 
-def _copies(element: ET.Element, name: str) -> list[ET.Element]:
+def _names_in(element: ET.Element) -> set[str]:
+    return {base_name(each) for each in element.iter() if each.tag != "node"}
+
+
+def copies_of(element: ET.Element, name: str) -> list[ET.Element]:
     """The primitives that `name` stands for: itself, its clones' copies, or a group's members."""
     if base_name(element) == name:
         return list(element.iter("resource"))
-    return [copy for child in element if child.tag != "node" for copy in _copies(child, name)]
+    return [copy for child in element if child.tag != "node" for copy in copies_of(child, name)]
 
 
 def base_name(element: ET.Element) -> str:

@@ -9,24 +9,26 @@ from __future__ import annotations
 
 import dataclasses
 import re
-import shlex
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from eip_contract.fields import NAME
 
-from eip_agent.observe.asking import NoAnswerError, parsed, run
-from eip_agent.observe.fencing import Fencers, Verdict
+from eip_agent.calls.commands import NoAnswerError, ask
+from eip_agent.observe.cib import Cib, parsed
+from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.pacemaker import parse_crm_mon
 from eip_agent.observe.quorum import quorate_without
-from eip_agent.observe.roles import family_of, placed_on, runs_on
-from eip_agent.observe.simulating import Case, Outcome, Simulation, failed_starts, remotes
+from eip_agent.observe.roles import family_of, placed_on, runs_on, whole_of
+from eip_agent.observe.simulating import (
+    Case,
+    Simulation,
+    check_whole,
+    failed_starts,
+    remotes,
+)
 from eip_agent.observe.ties import tied_to
-from eip_agent.observe.why_not import NO_REASON, failure_of, group_of, why_not
+from eip_agent.observe.why_not import NO_REASON, failure_of, why_not
 from eip_agent.remember.sight import Chance
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
 
 _LONGEST_TEXT, _MOST_SUSPECTS = 120, 4
 _MAYBE_PROMOTED = "it would start; whether it is promoted then is for its resource agent"
@@ -35,54 +37,15 @@ _NO_SUCH, _USAGE = 105, 64
 """`crm_resource`'s exit status for a resource that there is not, and for options that are new."""
 
 
-def ask_scheduler(
-    settings: Settings,
-    crm_mon: str,
-    folder: str,
-    *,
-    holders: Mapping[str, str] | None = None,
-    cib: str = "",
-) -> dict[str, Chance]:
-    """The scheduler's answers as below; unknown with the reason where there are none."""
-    try:
-        return answers(settings, crm_mon, folder, holders=holders, cib=cib)
-    except (NoAnswerError, OSError) as error:
-        return unanswered(settings.resources, str(error))
+def answers(cib: Cib, crm_mon: str, holders: Mapping[str, str]) -> dict[str, Chance]:
+    """What the scheduler would make of each watched resource; raises what `Cib` does.
 
-
-def answers(
-    settings: Settings,
-    crm_mon: str,
-    folder: str,
-    *,
-    holders: Mapping[str, str] | None = None,
-    cib: str = "",
-) -> dict[str, Chance]:
-    """What the scheduler would make of each watched resource.
-
-    Args:
-        settings: name the commands, the resources and this node.
-        crm_mon: what `crm_mon -1 --output-as=xml` just said; it tells where resources run now.
-        folder: for the copies of the CIB; it exists, and nobody else writes there.
-        holders: by resource, the node that holds its address, where that is known.
-        cib: the text of the CIB where it is not to be asked for.
-
-    Raises:
-        NoAnswerError: a command failed.
-        OSError: the folder cannot be written to.
+    `crm_mon` is that command's output, and tells where resources run now. `holders` has by resource
+    the node that holds its address, where that is known.
     """
-    question = _Question(settings, folder, crm_mon, holders or {}, cib)
-    return {name: question.chance(name) for name in settings.resources}
-
-
-def unfenced(settings: Settings, crm_mon: str, folder: str, cib: str) -> dict[str, Verdict]:
-    """For each member, whether the others could fence it if it failed.
-
-    Raises:
-        NoAnswerError: a command failed.
-        OSError: the folder cannot be written to.
-    """
-    return _Question(settings, folder, crm_mon, {}, cib).unfenced()
+    check_whole(cib.root)
+    question = _Question(cib, crm_mon, holders)
+    return {name: question.chance(name) for name in cib.settings.resources}
 
 
 def unanswered(resources: Iterable[str], why: str) -> dict[str, Chance]:
@@ -93,36 +56,26 @@ def unanswered(resources: Iterable[str], why: str) -> dict[str, Chance]:
 class _Question:
     """One copy of the CIB, and what it comes to in each case that is asked for."""
 
-    def __init__(
-        self,
-        settings: Settings,
-        folder: str,
-        crm_mon: str,
-        holders: Mapping[str, str],
-        cib: str,
-    ) -> None:
-        self._settings, self._crm_mon, self._holders = settings, crm_mon, holders
+    def __init__(self, cib: Cib, crm_mon: str, holders: Mapping[str, str]) -> None:
+        self._cib, self._holders, settings = cib, holders, cib.settings
         self._root = parsed(crm_mon, "crm_mon")
         self._view = parse_crm_mon(crm_mon, settings.node_name, settings.resources)
         if self._view.state in ("offline", "unknown"):
             raise NoAnswerError(f"crm_mon does not say how {settings.node_name} is")
-        self._simulation = Simulation(settings, folder, self._root, cib)
         # What starts and stops with a resource has to run as well.
-        self._parts = {name: self._parts_of(name, folder) for name in settings.resources}
-        self._simulation.names = frozenset(part for all_ in self._parts.values() for part in all_)
-        self._fencers = Fencers(settings, folder, self._simulation)
+        self._parts = {name: self._parts_of(name) for name in settings.resources}
+        self._simulation = Simulation(cib, self._root, set().union(*self._parts.values()))
+        self._fencers = Fencers(self._simulation)
         # It exits with an error where the cluster is not quorate, which is an answer too.
-        command = [*shlex.split(settings.corosync_quorumtool), "-s"]
-        self._quorumtool = run(command, folder, good=(0, 1, 2))
+        self._quorumtool = ask(settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
 
-    def _parts_of(self, name: str, folder: str) -> tuple[str, ...]:
+    def _parts_of(self, name: str) -> tuple[str, ...]:
         """A resource, its group, and what is tied to it and runs with it now."""
-        whole = group_of(self._crm_mon, name) or name
-        command = [*shlex.split(self._settings.crm_resource), "--resource", name]
-        command += ["--stack", "--output-as=xml"]
-        path = self._simulation.path
-        text = run(command, folder, good=(0, _NO_SUCH), none=(_USAGE,), CIB_file=path)
+        whole = whole_of(self._root, name)
+        query = "--resource", name, "--stack", "--output-as=xml"
+        done = self._cib.ask(self._cib.settings.crm_resource, *query, good=(0, _NO_SUCH, _USAGE))
         # Pacemaker 2.0 cannot say it so: there only the group counts.
+        text = "" if done.status == _USAGE else done.output
         stack = parsed(text or "<none/>", "crm_resource")
         tied = tied_to(family_of(self._root, name), stack)
         here = runs_on(self._root, name)
@@ -142,7 +95,7 @@ class _Question:
         As if quorate and as if all others were fenced: this is about the node. What the rest can do
         without others is for `_next`.
         """
-        node, parts = self._settings.node_name, self._parts[name]
+        node, parts = self._cib.settings.node_name, self._parts[name]
         others = frozenset(self._view.members) - {node}
         case = Case(others, True, aside=remotes(self._root))
         found = self._simulation.after(case)
@@ -152,7 +105,7 @@ class _Question:
             return (None, why) if why else (True, "")
         if all(node in found.hoped[each] for each in parts):
             return None, _MAYBE_PROMOTED
-        reasons = {each: why_not(self._crm_mon, each, node) for each in missing}
+        reasons = {each: why_not(self._root, each, node) for each in missing}
         part = min(missing, key=lambda each: reasons[each] == NO_REASON)
         tie = "" if part in parts[:2] else f"{part} has to run with it: "
         return False, tie + reasons[part]
@@ -168,7 +121,7 @@ class _Question:
         alone = (
             e for e in failed[:_MOST_SUSPECTS] if not self._runs_without([e], names, case, node)
         )
-        return failure_of(self._crm_mon, *next(alone, failed[0]))
+        return failure_of(self._root, *next(alone, failed[0]))
 
     def _runs_without(
         self, banned: Iterable[tuple[str, str]], names: Iterable[str], case: Case, node: str
@@ -216,36 +169,11 @@ class _Question:
         place = min(places)
         if not NAME.match(place):
             return None, "it would run on a node whose name no report can carry"
-        fenced, why = self._fenced(case)
+        fenced, why = self._fencers.fence(case)
         if not fenced:
             return (None if fenced is None else ""), why
         why = self._fails_again((name,), case, place)
         return (None, why) if why else (place, "")
-
-    def _fenced(self, case: Case, *more: str) -> Verdict:
-        """Whether all nodes would be fenced that have to be, before anything else starts.
-
-        A device that has failed to start, and is tried again, may be of no use.
-        """
-        found = self._simulation.after(case)
-        targets = found.fenced.union(more)
-        verdict = self._able(targets, found)
-        failed = {each for each in failed_starts(self._root) if each[0] in found.devices}
-        if verdict[0] and targets and failed:
-            again = self._simulation.after(dataclasses.replace(case, banned=frozenset(failed)))
-            if not self._able(targets, again)[0]:
-                return None, failure_of(self._crm_mon, *min(failed))
-        return verdict
-
-    def _able(self, targets: Iterable[str], found: Outcome) -> Verdict:
-        left = {name: nodes - found.fenced for name, nodes in found.devices.items()}
-        verdicts = [self._fencers.able(node, left) for node in sorted(targets)]
-        return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, ""))
-
-    def unfenced(self) -> dict[str, Verdict]:
-        """For each member, whether the others could fence it if it failed."""
-        cases = {node: Case(frozenset({node}), True) for node in self._view.members}
-        return {node: self._fenced(case, node) for node, case in cases.items()}
 
 
 def _printable(text: str) -> str:

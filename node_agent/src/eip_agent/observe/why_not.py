@@ -10,54 +10,37 @@ import itertools
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 
-from eip_agent.observe.roles import is_unpromoted
+from eip_agent.observe.pacemaker import options_of
+from eip_agent.observe.roles import base_name, is_unpromoted, top_of
 
 _INFINITY = 1_000_000
 _PARTS = ("resource", "group", "clone", "bundle")
 NO_REASON = "the scheduler leaves it stopped: see `pcs status`"
 
 
-def why_not(crm_mon: str, name: str, node: str) -> str:
-    """The likeliest reason; `crm_mon` is its output of before anything was simulated."""
-    root = ET.fromstring(crm_mon)  # noqa: S314 - Pacemaker's own, and it was parsed before
-    tops = [top for top in root.iterfind("resources/*") if _concerns(top, name)]
-    if not tops:
+def why_not(root: ET.Element, name: str, node: str) -> str:
+    """The likeliest reason; `root` is what `crm_mon` showed before anything was simulated."""
+    top = top_of(root, name)
+    if top is None:
         return f"Pacemaker has no resource {name}"
     reasons = itertools.chain(
-        _of_the_node(root, node), _of_the_resource(root, tops, node), _of_its_copies(tops, node)
+        _of_the_node(root, node), _of_the_resource(root, top, node), _of_its_copies(top, node)
     )
     return next(reasons, NO_REASON)
 
 
-def group_of(crm_mon: str, name: str) -> str:
-    """The group that a resource is a member of, empty if it is in none."""
-    root = ET.fromstring(crm_mon)  # noqa: S314 - as above
-    groups = (group for group in root.iter("group") if _concerns(group, name))
-    return next(map(_id, groups), "")
-
-
-def failure_of(crm_mon: str, name: str, node: str) -> str:
+def failure_of(root: ET.Element, name: str, node: str) -> str:
     """That a resource failed on a node when it last started or was promoted, and is tried again."""
-    root = ET.fromstring(crm_mon)  # noqa: S314 - as above
     found = root.iterfind(f"node_history/node[@name='{node}']/resource_history")
-    counts = (each.get("fail-count", "") for each in found if _id(each) == name)
+    counts = (each.get("fail-count", "") for each in found if base_name(each) == name)
     count = next((f" (fail count {count})" for count in counts if count), "")
     return f"a start or promotion of {name} failed on {node}{count}, and it is tried again"
 
 
-def _concerns(top: ET.Element, name: str) -> bool:
-    return name in map(_id, top.iter())
-
-
-def _id(element: ET.Element) -> str:
-    return element.get("id", "").split(":")[0]
-
-
 def _of_the_node(root: ET.Element, node: str) -> Iterator[str]:
     """What speaks against any resource on the node, the widest first."""
-    options = root.find("summary/cluster_options")
     for option in ("maintenance-mode", "stop-all-resources"):
-        if options is not None and options.get(option) == "true":
+        if options_of(root).get(option) == "true":
             yield f"{option} is true"
     for here in root.iterfind(f"nodes/node[@name='{node}']"):
         for state in ("standby_onfail", "standby", "maintenance", "shutdown"):
@@ -67,32 +50,32 @@ def _of_the_node(root: ET.Element, node: str) -> Iterator[str]:
             yield f"Pacemaker node health is {here.get('health')}"
 
 
-def _of_the_resource(root: ET.Element, tops: list[ET.Element], node: str) -> Iterator[str]:
+def _of_the_resource(root: ET.Element, top: ET.Element, node: str) -> Iterator[str]:
     """What speaks against the resource, or what belongs to it, on the node."""
-    parts = [part for top in tops for part in top.iter() if part.tag in _PARTS]
+    parts = [part for part in top.iter() if part.tag in _PARTS]
     for part in parts:
         if part.get("target_role", "").lower() == "stopped":
-            yield f"target-role of {_id(part)} is Stopped"
+            yield f"target-role of {base_name(part)} is Stopped"
         # What is blocked is not managed either.
         if part.get("blocked") == "true":
-            yield f"{_id(part)} is blocked: it could not be stopped, or runs more than once"
+            yield f"{base_name(part)} is blocked: it could not be stopped, or runs more than once"
         elif part.get("managed") == "false":
-            yield f"{_id(part)} is not managed"
-    names = set(map(_id, parts))
+            yield f"{base_name(part)} is not managed"
+    names = set(map(base_name, parts))
     for failed in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
         count, threshold = failed.get("fail-count", "0"), failed.get("migration-threshold", "")
-        if _id(failed) in names and _number(count) >= _number(threshold):
-            yield f"{_id(failed)} has failed (fail count {count})"
+        if base_name(failed) in names and _number(count) >= _number(threshold):
+            yield f"{base_name(failed)} has failed (fail count {count})"
     for ban in root.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
             yield f"constraint {ban.get('id')} keeps {ban.get('resource')} off"
 
 
-def _of_its_copies(tops: list[ET.Element], node: str) -> Iterator[str]:
+def _of_its_copies(top: ET.Element, node: str) -> Iterator[str]:
     """That a copy runs on the node, which is not enough."""
-    for copy in (part for top in tops for part in top.iter("resource")):
+    for copy in top.iter("resource"):
         if is_unpromoted(copy) and copy.find(f"node[@name='{node}']") is not None:
-            yield f"{_id(copy)} would not be promoted"
+            yield f"{base_name(copy)} would not be promoted"
 
 
 def _number(text: str) -> int:
