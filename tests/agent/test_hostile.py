@@ -25,11 +25,10 @@ from eip_agent.__main__ import EX_SOFTWARE, _die, say
 from eip_agent.answer.client import NoAnswerError, ask_status
 from eip_agent.calls.aws import Clock
 from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.exchange import Exchange
 from eip_agent.observe import corosync
 from eip_agent.observe.corosync import LibraryLinks, nobody_listens
 from eip_agent.observe.metadata import Keyring, MetadataService
-from eip_agent.observe.table import Table
-from eip_agent.report.events import Events
 from eip_contract.document import read_object
 from needs import needed
 
@@ -66,15 +65,14 @@ def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> N
     clock, keyring = Clock(), Keyring(MetadataService(node.url), KEYS)
     node.region.mangle = lambda status, body: kind(status, body, DICE)
     service = MetadataService(node.url)
-    table = Table(settings(node), keyring, clock)
-    events = Events(settings(node), keyring, "x", clock)
+    exchange = Exchange(settings(node), keyring, clock)
     asks = (
         service.identity,
         service.credentials,
         service.public_ips,
         service.interfaces,
-        lambda: table.get_status(consistent=True),
-        lambda: events.put_report(report()),
+        lambda: exchange.get_status(consistent=True),
+        lambda: exchange.put_report("x", report()),
     )
     for _ in range(1 if kind is dripping else 8):
         for ask in asks:
@@ -193,9 +191,9 @@ def test_a_number_without_an_end_is_an_unreadable_answer(node: FakeNode) -> None
         yield whole(status, body.replace(b'{"N": "1"}', b'{"N": 1e999}', 1))
 
     node.region.mangle = answer
-    table = Table(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
+    exchange = Exchange(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
     with pytest.raises(ExchangeError, match="cannot be read"):
-        table.get_status(consistent=True)
+        exchange.get_status(consistent=True)
 
 
 def test_keys_are_renewed_by_awss_time(node: FakeNode) -> None:

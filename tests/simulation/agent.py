@@ -305,7 +305,7 @@ class AgentProcess:
         self.node.region.report(report)
 
     def _call(self, report: NodeReport) -> None:
-        """Stands in for `eip_agent.report.function_url.FunctionUrl`."""
+        """Stands in for `eip_agent.agent.Agent._call_function`."""
         began, heard, answers = self._monotonic(), Event(), list[ClusterStatus | None]()
         self._reach_aws()
         if self.node.region.weather.strikes("url_error"):
@@ -323,7 +323,7 @@ class AgentProcess:
         self.watchers.state.take_answer(answers[0], began)
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """Stands in for `eip_agent.observe.table.Table`."""
+        """Stands in for `eip_agent.calls.exchange.Exchange`."""
         self._reach_aws()
         if self.node.region.weather.strikes("dynamodb_error"):
             raise ExchangeError("throttled", "dynamodb.example")

@@ -18,6 +18,7 @@ from eip_agent.answer.operations import Operations
 from eip_agent.answer.server import LocalServer
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.exchange import Exchange
 from eip_agent.followup.asking import crm_resource
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
@@ -26,18 +27,15 @@ from eip_agent.observe.corosync import CommandLinks, LibraryLinks
 from eip_agent.observe.health import Health
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.observe.outlook import Outlook
-from eip_agent.observe.table import Table
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
 from eip_agent.remember.memory import Words, next_incarnation
-from eip_agent.report.events import Events
-from eip_agent.report.function_url import FunctionUrl
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 
 if TYPE_CHECKING:
-    from eip_contract.state_item import ClusterStatus
+    from eip_contract.report import NodeReport
 
     from eip_agent.metrics.exporter import Exporter
     from eip_agent.settings import Settings
@@ -68,19 +66,17 @@ class Agent:
         except ExchangeError as error:
             say("There are no credentials yet", priority=LOG_WARNING, reason=error)
         words = Words(run_dir)
-        table = Table(settings, keyring, self._clock)
+        self._exchange = exchange = Exchange(settings, keyring, self._clock)
         incarnation = next_incarnation(
             settings.state_dir,
-            _epoch_seconds(self._clock, metadata, table),
+            _epoch_seconds(self._clock, metadata, exchange),
             partial(say, priority=LOG_WARNING),
         )
         self._board = Board(settings.node_name, identity.instance_id, words, say)
         self._keeper = Keeper(self._board, settings, self._clock.now_ms, say)
-        events = Events(settings, keyring, _source(identity), self._clock)
-        urgent = FunctionUrl(settings, keyring, self._clock, self._take_answer)
-        second = Publisher(urgent.put_report, self._board.calling)
+        second = Publisher(self._call_function, self._board.calling)
         ways = self._board.publishing, second if settings.function_url else None
-        self._publisher = Publisher(events.put_report, *ways)
+        self._publisher = Publisher(partial(exchange.put_report, _source(identity)), *ways)
         ask_pacemaker = partial(_ask_pacemaker, shlex.split(settings.crm_resource))
         debts = os.path.join(settings.state_dir, "failed-starts.json")
         self._clean_up = CleanUp(
@@ -103,10 +99,8 @@ class Agent:
             orders=self._orders,
             say=say,
         )
-        sources = (table, metadata, keyring, _links(settings, say))
-        self._watchers = Watchers(
-            self._board, settings, sources, say, lambda: _drop_ipv4(table, events, urgent)
-        )
+        sources = (exchange, metadata, keyring, _links(settings, say))
+        self._watchers = Watchers(self._board, settings, sources, say, exchange.drop_ipv4)
         operations = Operations(
             self._board,
             settings,
@@ -175,8 +169,11 @@ class Agent:
         if self._exporter:
             self._exporter.stop()
 
-    def _take_answer(self, status: ClusterStatus, began: float) -> None:
-        self._watchers.state.take_answer(status, began)
+    def _call_function(self, report: NodeReport) -> None:
+        began = time.monotonic()
+        status = self._exchange.call_function(report)
+        if status is not None:
+            self._watchers.state.take_answer(status, began)
 
     def _follow_up(self) -> float:
         s = self._board.sight()
@@ -212,17 +209,12 @@ def _located(settings: Settings, identity: Identity) -> Settings:
     return dataclasses.replace(settings, region=region, domain=domain)
 
 
-def _drop_ipv4(*ways: Table | Events | FunctionUrl) -> None:
-    for way in ways:
-        way.drop_ipv4()
-
-
-def _epoch_seconds(clock: Clock, metadata: MetadataService, table: Table) -> int:
+def _epoch_seconds(clock: Clock, metadata: MetadataService, exchange: Exchange) -> int:
     """Now, by the metadata service's clock, else by AWS's; this machine's own may be days off."""
     clock.heard(metadata.server_date)
     if not clock.is_heard:
         with contextlib.suppress(ExchangeError):
-            table.get_status(consistent=False)
+            exchange.get_status(consistent=False)
     return clock.now_ms() // 1000
 
 

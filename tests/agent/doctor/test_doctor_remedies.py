@@ -12,11 +12,11 @@ from agent.doctor.test_doctor_node import agent_says
 from agent.fakes import FakeNode
 from botocore.session import Session
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.exchange import Exchange
 from eip_agent.doctor import local, region
 from eip_agent.doctor.finding import Finding
 from eip_agent.doctor.remedies import DYNAMODB, EVENTS, METADATA, UNKNOWN, remedy
 from eip_agent.observe.metadata import Keyring, MetadataService
-from eip_agent.observe.table import Table
 
 COMMON = {
     "AccessDeniedException": "NodePolicy",
@@ -226,10 +226,10 @@ def test_what_the_running_agent_met_has_the_same_remedy() -> None:
 
 
 def test_what_the_doctor_meets_itself_has_the_same_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refused(_self: Table, **_: Any) -> None:
+    def refused(_self: Exchange, **_: Any) -> None:
         raise ExchangeError("refused", "InvalidSignatureException Signature expired: x")
 
-    monkeypatch.setattr(Table, "get_status", refused)
+    monkeypatch.setattr(Exchange, "get_status", refused)
     findings: list[Finding] = []
     keyring = Keyring(MetadataService("http://127.0.0.1:1"), None)
     assert region._read_table(findings, SETTINGS, keyring) is None  # noqa: SLF001

@@ -11,8 +11,7 @@ from core.harness import Cluster
 from core.observed import lines, metrics
 from eip_agent.calls.aws import Clock, Credentials, Endpoint
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.observe.table import status_in
-from eip_agent.report.function_url import FunctionUrl
+from eip_agent.calls.exchange import Exchange, status_in
 from eip_agent.settings import Settings
 from eip_contract.report import NodeReport
 from eip_contract.state_item import ClusterStatus, read_status
@@ -42,15 +41,11 @@ def call(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[str,
 
 def tell(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     """As the agent does it; gives the state that it is answered."""
-    found: list[ClusterStatus] = []
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
-    FunctionUrl(
-        settings(cluster),
-        Keys(cluster, node.principal),
-        Clock(),
-        lambda status, _began: found.append(status),
-    ).put_report(report)
-    return found[0]
+    exchange = Exchange(settings(cluster), Keys(cluster, node.principal), Clock())
+    status = exchange.call_function(report)
+    assert status is not None
+    return status
 
 
 def last(cluster: Cluster) -> Invocation:

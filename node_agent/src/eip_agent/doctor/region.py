@@ -22,6 +22,7 @@ from eip_contract.state_item import NO_PRIVATE_IP
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.ways import source_towards
 from eip_agent.doctor.endpoints import SERVICES, try_endpoints, try_second_way
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
@@ -29,7 +30,6 @@ from eip_agent.doctor.overlay import judge_overlay
 from eip_agent.doctor.remedies import CLOCK, DYNAMODB, METADATA, remedy
 from eip_agent.doctor.way import Facts, independent_of, judge_own, judge_way
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
-from eip_agent.observe.table import Table
 
 if TYPE_CHECKING:
     from eip_contract.state_item import ClusterStatus
@@ -204,7 +204,7 @@ def _read_table(
 ) -> ClusterStatus | None:
     """Reads the state, which also proves that the role may."""
     try:
-        status = Table(settings, keyring, Clock()).get_status(consistent=True)
+        status = Exchange(settings, keyring, Clock()).get_status(consistent=True)
     except ExchangeError as error:
         findings.append(failure("Table", str(error), remedy(str(error), DYNAMODB)))
         return None

@@ -24,8 +24,8 @@ from eip_agent.remember.sight import NEVER, PacemakerView, Sight, Word
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from eip_agent.calls.exchange import Exchange
     from eip_agent.observe.metadata import Keyring, MetadataService
-    from eip_agent.observe.table import Table
     from eip_agent.settings import Settings
 
 _STARTING_SECONDS, _TROUBLED_SECONDS = 0.5, 2.0
@@ -44,7 +44,7 @@ class Watchers:
         self,
         board: Board,
         settings: Settings,
-        sources: tuple[Table, MetadataService, Keyring, LibraryLinks | CommandLinks],
+        sources: tuple[Exchange, MetadataService, Keyring, LibraryLinks | CommandLinks],
         say: Callable[..., None],
         public_changed: Callable[[], None] = lambda: None,
     ) -> None:

@@ -1,0 +1,78 @@
+"""All that a node exchanges with the control plane: reports go out, the state comes back."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from eip_contract.report import DETAIL_TYPE, NodeReport
+from eip_contract.state_item import (
+    STATE_SORT_KEY,
+    ClusterStatus,
+    cluster_partition_key,
+    read_status,
+)
+
+from eip_agent.calls.aws import THROTTLED, Clock, Endpoint, Keys
+from eip_agent.calls.channel import ExchangeError
+from eip_agent.settings import Settings
+
+
+class Exchange:
+    """Three calls, each with its own connection and for one thread; they raise `ExchangeError`."""
+
+    def __init__(self, settings: Settings, keyring: Keys, clock: Clock) -> None:
+        self._settings = settings
+        self._events = Endpoint("events", "1.1", settings, keyring, clock)
+        self._function = Endpoint("lambda", "", settings, keyring, clock)
+        self._table = Endpoint("dynamodb", "1.0", settings, keyring, clock)
+
+    def put_report(self, source: str, report: NodeReport) -> None:
+        """Hands a report to EventBridge."""
+        entry = {
+            "EventBusName": self._settings.bus,
+            "Source": source,
+            "DetailType": DETAIL_TYPE,
+            "Detail": json.dumps(report.to_detail(), separators=(",", ":")),
+        }
+        answer = self._events.call("AWSEvents.PutEvents", {"Entries": [entry]})
+        if answer.get("FailedEntryCount"):
+            try:
+                failed = answer["Entries"][0]
+                code, message = failed["ErrorCode"], failed.get("ErrorMessage", "")
+            except (LookupError, TypeError, AttributeError):
+                code, message = "?", ""
+            kind = "throttled" if str(code).startswith(THROTTLED) else "refused"
+            raise ExchangeError(kind, f"EventBridge did not take the entry: {code} {message}")
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        """Hands a report to the function's URL: no bus, no queue, and the state is the answer."""
+        return status_in(self._function.call("", report.to_detail()))
+
+    def get_status(self, *, consistent: bool) -> ClusterStatus | None:
+        """The state from the table, or None if the control plane does not know the cluster."""
+        cluster = cluster_partition_key(self._settings.cluster_id)
+        key = {"pk": {"S": cluster}, "sk": {"S": STATE_SORT_KEY}}
+        request = {"TableName": self._settings.table, "Key": key, "ConsistentRead": consistent}
+        return status_in(self._table.call("DynamoDB_20120810.GetItem", request))
+
+    def drop_ipv4(self) -> None:
+        """Has no kept connection over IPv4 used again; from any thread."""
+        for endpoint in (self._events, self._function, self._table):
+            endpoint.drop_ipv4()
+
+
+def status_in(answer: Mapping[str, Any]) -> ClusterStatus | None:
+    """The state in an answer of the table's or of the function's, None where there is none.
+
+    Raises:
+        ExchangeError: it cannot be read.
+    """
+    if "Item" not in answer:
+        return None
+    try:
+        return read_status(answer["Item"])
+    except (LookupError, ValueError, TypeError, AttributeError, ArithmeticError) as error:
+        text = f"the state item cannot be read ({type(error).__name__}: {error})"
+        raise ExchangeError("http", text) from error
