@@ -43,6 +43,9 @@ def main() -> int:
         "--moved", action="store_true", help="break-glass: says that EC2 has moved the routes"
     )
     arguments = parser.parse_args()
+    if arguments.command != "run":
+        # The cluster's commands are in root's own PATH only, on some distributions.
+        os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
     if arguments.command == "doctor":
         from eip_agent.doctor.command import doctor  # noqa: PLC0415 - the service needs none of it
 

@@ -165,7 +165,7 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
     if values.get("function_url") == NO_URL:
         values["function_url"] = ""
     settings = dataclasses.replace(Settings(), **values)  # type: ignore[arg-type]
-    problems += _contradictions(settings)
+    problems += _missing(settings) + _misspelt(settings) + _unfitting(settings)
     if problems:
         raise SettingsError(f"{path}: " + "; ".join(problems))
     return settings
@@ -202,10 +202,6 @@ def _count(name: str, text: str, problems: list[str]) -> int:
         problems.append(f"{name}: {text!r} is not a whole number from 1 to 99")
         return 1
     return int(text)
-
-
-def _contradictions(s: Settings) -> list[str]:
-    return [*_missing(s), *_misspelt(s), *_unfitting(s)]
 
 
 def _missing(s: Settings) -> list[str]:

@@ -13,7 +13,7 @@ from eip_agent.doctor.finding import Finding
 from needs import needed
 
 _TOOLS = ("cibadmin", "crm_mon", "crm_simulate", "crm_resource", "crm_verify", "crm_attribute")
-_ELSEWHERE = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service", "Python")
+_ELSEWHERE = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
 """What a test's machine says of itself."""
 
 

@@ -28,16 +28,15 @@ from eip_contract.state_item import AddressStatus, ClusterStatus
 def test_versions() -> None:
     pacemaker = (SAMPLES / "crm_mon_version.txt").read_text()
     corosync = (SAMPLES / "corosync_version.txt").read_text()
-    assert bad(local.check_versions((3, 9, 2), pacemaker, corosync)) == []
+    assert bad(local.check_versions(pacemaker, corosync)) == []
     older = edited(pacemaker, "2.1.5", "2.1.2")
-    (found,) = [f for f in local.check_versions((3, 9, 2), older, corosync) if f.todo]
+    (found,) = [f for f in local.check_versions(older, corosync) if f.todo]
     assert (found.level, "stop_unexpected" in found.found) == ("note", True)
     older = edited(pacemaker, "2.1.5", "2.0.2")
-    assert only(local.check_versions((3, 9, 2), older, corosync))[0] == "failure"
+    assert only(local.check_versions(older, corosync))[0] == "failure"
     older = edited(corosync, "3.1.7", "2.4.5")
-    assert "show its links" in only(local.check_versions((3, 9, 2), pacemaker, older))[1]
-    assert only(local.check_versions((3, 8, 9), pacemaker, corosync))[0] == "failure"
-    assert len(bad(local.check_versions((3, 9, 2), "", ""))) == 2
+    assert "show its links" in only(local.check_versions(pacemaker, older))[1]
+    assert len(bad(local.check_versions("", ""))) == 2
 
 
 def agent_says(**changes: Any) -> dict[str, Any]:

@@ -17,7 +17,7 @@ def status_page(answer: Mapping[str, Any], now_epoch_ms: int) -> str:
     if report:
         lines += _sees(report) + _said(report, answer, now_epoch_ms)
     lines += _answered(answer)
-    return "\n".join("".join(c if c.isprintable() else "?" for c in line) for line in lines)
+    return "\n".join(map(printable, lines))
 
 
 def _wrong(answer: Mapping[str, Any]) -> list[str]:
@@ -64,3 +64,8 @@ def _answered(answer: Mapping[str, Any]) -> list[str]:
         text = f"{name}: {raw['public_ip']} is held by {holder}, term {raw['term']}, {raw['phase']}"
         lines.append(f"{_INDENT}{text}")
     return lines
+
+
+def printable(text: str) -> str:
+    """Text as a terminal may see it: some of it comes from other machines."""
+    return "".join(c if c.isprintable() else "?" for c in text)

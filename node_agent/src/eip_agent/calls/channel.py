@@ -101,12 +101,8 @@ class Channel:
             self._connection.close()
             if not kept:
                 raise ExchangeError("connection", _told(error)) from error
-        # A connection that we kept had ended meanwhile: that is no failure of this call.
-        try:
-            return self._exchange(method, path, body, headers)
-        except OSError as error:
-            self._connection.close()
-            raise ExchangeError("connection", _told(error)) from error
+        # A connection that we kept had ended meanwhile: try once more, over a new one.
+        return self.request(method, path, body, headers)
 
     def _exchange(
         self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]

@@ -11,6 +11,7 @@ import shlex
 import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 COMMAND_SECONDS = 5.0
 _LONGEST_TROUBLE = 200
@@ -55,9 +56,12 @@ class Ended:
 
 
 def ended(
-    command: Sequence[str], timeout_seconds: float, environment: Mapping[str, str] | None = None
+    command: Sequence[str],
+    timeout_seconds: float,
+    environment: Mapping[str, str] | None = None,
+    **user: Any,
 ) -> Ended:
-    """Runs a command to its end; `environment` is added to this process's own."""
+    """Runs a command to its end; `environment` is added to our own, `user` says as whom."""
     name = os.path.basename(command[0])
     try:
         done = subprocess.run(
@@ -67,6 +71,7 @@ def ended(
             timeout=timeout_seconds,
             check=False,
             env={**os.environ, **environment} if environment else None,
+            **user,
         )
     except subprocess.TimeoutExpired:
         return Ended(name, None, "", f"no answer within {timeout_seconds:g} s")

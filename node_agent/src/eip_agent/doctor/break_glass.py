@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import os
 import shlex
 import sys
 import time
@@ -17,7 +16,7 @@ from eip_contract.by_hand import clear_command, move_command, start_command
 from eip_contract.state_item import NO_PRIVATE_IP
 
 from eip_agent.answer.client import NoAnswerError, tell_moved
-from eip_agent.doctor.command import printable
+from eip_agent.answer.shown import printable
 from eip_agent.observe.corosync import CommandLinks, NoReadingError
 from eip_agent.observe.looking import Looking
 from eip_agent.remember.last_known import LastKnown, path_of, read_last_known
@@ -55,8 +54,6 @@ class Advice:
 
 def break_glass(settings: Settings, *, as_json: bool) -> int:
     """Prints it; the exit status is 69 where this node knows nothing to print."""
-    # The cluster's commands are in root's own PATH only, on some distributions.
-    os.environ["PATH"] = os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
     known = read_last_known(path_of(settings.state_dir), settings.cluster_id)
     if known is None:
         sys.stderr.write(_NO_IDS.format(cluster=settings.cluster_id))

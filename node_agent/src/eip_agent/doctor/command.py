@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.shown import printable
 from eip_agent.calls import commands
 from eip_agent.calls.aws import Credentials
 from eip_agent.doctor import cluster, local, region, sight
@@ -30,8 +31,6 @@ _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
 
 def doctor(config: str, fixed: Credentials | None, *, as_json: bool) -> int:
     """Checks everything and prints it; the exit status says whether a failover would work."""
-    # The cluster's commands are in root's own PATH only, on some distributions.
-    os.environ["PATH"] = os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
     findings = examine(config, fixed)
     if as_json:
         plain = [dataclasses.asdict(finding) for finding in findings]
@@ -54,7 +53,7 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         findings.append(failure("Settings", str(error), f"edit {config}: see eip-agent.conf(5)"))
         settings, usable = Settings(node_name=os.uname().nodename), False
     versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
-    findings += local.check_versions(tuple(sys.version_info[:3]), *versions)
+    findings += local.check_versions(*versions)
     answer = None
     try:
         answer = ask_status(settings.socket)
@@ -130,8 +129,3 @@ def page(findings: list[Finding], *, colours: bool) -> str:
     lines.append("")
     lines.append(verdicts.get(worst(findings), "a failover would work"))
     return "\n".join(lines) + "\n"
-
-
-def printable(text: str) -> str:
-    """Text as a terminal may see it: some of it comes from other machines."""
-    return "".join(c if c.isprintable() else "?" for c in text)

@@ -14,7 +14,6 @@ from eip_agent.doctor.remedies import DYNAMODB, EVENTS, remedy
 if TYPE_CHECKING:
     from eip_agent.remember.sight import PacemakerView
 
-_OLDEST_PYTHON = (3, 9)
 _OLDEST_PACEMAKER, _WELL_KNOWN_PACEMAKER = (2, 0, 3), (2, 1, 3)
 """`crm_mon --output-as=xml` is there since the first, `multiple-active=stop_unexpected` since the
 second."""
@@ -23,19 +22,8 @@ _OLDEST_COROSYNC = (3, 1, 1)
 _START = "systemctl enable --now eip-agent"
 
 
-def check_versions(python: tuple[int, ...], pacemaker: str, corosync: str) -> Iterator[Finding]:
-    """Judges versions.
-
-    Args:
-        python: of the interpreter that runs this.
-        pacemaker: the output of `crm_mon --version`.
-        corosync: the output of `corosync -v`.
-    """
-    text = ".".join(map(str, python))
-    if python < _OLDEST_PYTHON:
-        yield failure("Python", f"{text} is older than 3.9", "run the agent by Python 3.9 or newer")
-    else:
-        yield ok("Python", text)
+def check_versions(pacemaker: str, corosync: str) -> Iterator[Finding]:
+    """Judges the outputs of `crm_mon --version` and `corosync -v`."""
     found = _version(pacemaker)
     if found is None:
         yield warning("Pacemaker version", "crm_mon does not tell", "install pacemaker-cli-utils")

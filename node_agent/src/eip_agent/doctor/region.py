@@ -11,7 +11,6 @@ import dataclasses
 import email.utils
 import os
 import socket
-import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -22,6 +21,7 @@ from eip_contract.state_item import NO_PRIVATE_IP
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.ways import source_towards
 from eip_agent.doctor.endpoints import SERVICES, try_endpoints, try_second_way
@@ -137,21 +137,11 @@ def _judge_boundary(endpoint: str) -> Iterator[Finding]:
     """Tries, as a user who may nothing, whether the role's keys are closed to other processes."""
     parts = urlsplit(endpoint)
     command = [sys.executable, "-IS", "-c", _CONNECT, parts.hostname or "", str(parts.port or 80)]
-    try:
-        done = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=5,
-            check=False,
-            user=_NOBODY,
-            group=_NOBODY,
-            extra_groups=[],
-        )
-    except (OSError, subprocess.SubprocessError):
+    done = ended(command, COMMAND_SECONDS, user=_NOBODY, group=_NOBODY, extra_groups=[])
+    if done.status is None:
         return  # only root can try as somebody else
     check = "Metadata service"
-    if done.returncode == 0:
+    if done.status == 0:
         text = "every process on this machine reaches it, and can speak for this node with its keys"
         yield note(check, text, "systemctl enable --now eip-metadata-guard; see docs/security.md")
     else:

@@ -11,11 +11,12 @@ import shlex
 import socket
 import time
 from collections.abc import Sequence
+from functools import partial
 from syslog import LOG_NOTICE, LOG_WARNING
 from typing import TYPE_CHECKING, Callable, Optional
 from urllib.parse import urlsplit
 
-from eip_agent.calls.commands import COMMAND_SECONDS, Ended, ended
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.remember.board import Outcome
 
 if TYPE_CHECKING:
@@ -105,8 +106,8 @@ class Health:
         A node that was red must not be called well for want of an answer.
         """
         done = ended([*self._command, "--query"], COMMAND_SECONDS)
-        known, answered = judged(done)
-        if not answered:
+        known = done.said
+        if done.status != 0 and _NO_VALUE not in known:
             if not self._wanting:
                 reason = done.trouble()
                 self._say("Pacemaker does not say yet what this node's health was", reason=reason)
@@ -143,16 +144,14 @@ def checks(settings: Settings) -> dict[str, Check]:
     systemctl = shlex.split(settings.systemctl)
     found: dict[str, Check] = {}
     for unit in settings.health_units:
-        found[f"unit {unit}"] = _unit([*systemctl, "is-active", "--quiet", "--", unit])
+        found[f"unit {unit}"] = partial(
+            _is_active, [*systemctl, "is-active", "--quiet", "--", unit]
+        )
     for place in settings.health_tcp:
         found[f"tcp {place}"] = _tcp(place)
     for url in settings.health_http:
         found[url] = _http(url)
     return found
-
-
-def _unit(command: Sequence[str]) -> Check:
-    return lambda seconds: _is_active(command, seconds)
 
 
 def _is_active(command: Sequence[str], seconds: float) -> bool | None:
@@ -199,8 +198,3 @@ def answers(host: str, port: int, request: bytes, seconds: float) -> bool:
     except OSError:
         return False
     return _STATUS_LINE.match(answer) is not None
-
-
-def judged(done: Ended) -> tuple[str, bool]:
-    """What `attrd_updater --query` printed, and whether that is an answer."""
-    return done.said, done.status == 0 or _NO_VALUE in done.said

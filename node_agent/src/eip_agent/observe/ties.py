@@ -25,21 +25,19 @@ def tied_to(names: Collection[str], stack: ET.Element) -> frozenset[str]:
     found, before = set(names), 0
     while len(found) > before:
         before = len(found)
-        found |= {_id(each, "rsc") for each in colocations if _must_follow(each, found)}
+        found |= {each.get("rsc", "") for each in colocations if _must_follow(each, found)}
     followed = (
-        _id(each, "with-rsc")
+        each.get("with-rsc", "")
         for each in colocations
-        if _id(each, "rsc") in names and _score(each) > 0 and each.get("with-rsc-role") in _PROMOTED
+        if each.get("rsc", "") in names
+        and _score(each) > 0
+        and each.get("with-rsc-role") in _PROMOTED
     )
     return frozenset(found.union(followed).difference(names))
 
 
 def _must_follow(colocation: ET.Element, found: Iterable[str]) -> bool:
-    return _score(colocation) >= _INFINITY and _id(colocation, "with-rsc") in found
-
-
-def _id(colocation: ET.Element, which: str) -> str:
-    return colocation.get(which, "")
+    return _score(colocation) >= _INFINITY and colocation.get("with-rsc", "") in found
 
 
 def _score(colocation: ET.Element) -> int:
