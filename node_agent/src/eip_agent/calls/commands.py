@@ -6,11 +6,21 @@ What a command that fails says of it is kept: whoever asks it says so, instead o
 from __future__ import annotations
 
 import os
+import re
+import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
+COMMAND_SECONDS = 5.0
 _LONGEST_TROUBLE = 200
+_LONGEST_ANSWER = 8 * 2**20  # parsed, it takes many times as much memory
+_ERROR = re.compile(r"<error>([^<]*)</error>")
+
+
+class NoAnswerError(Exception):
+    """A command gave no answer; the message says which one, and why."""
 
 
 @dataclass(frozen=True)
@@ -46,9 +56,12 @@ class Ended:
 
 
 def ended(
-    command: Sequence[str], timeout_seconds: float, environment: Mapping[str, str] | None = None
+    command: Sequence[str],
+    timeout_seconds: float,
+    environment: Mapping[str, str] | None = None,
+    **user: Any,
 ) -> Ended:
-    """Runs a command to its end; `environment` is added to this process's own."""
+    """Runs a command to its end; `environment` is added to our own, `user` says as whom."""
     name = os.path.basename(command[0])
     try:
         done = subprocess.run(
@@ -58,6 +71,7 @@ def ended(
             timeout=timeout_seconds,
             check=False,
             env={**os.environ, **environment} if environment else None,
+            **user,
         )
     except subprocess.TimeoutExpired:
         return Ended(name, None, "", f"no answer within {timeout_seconds:g} s")
@@ -65,3 +79,19 @@ def ended(
         return Ended(name, None, "", f"cannot be run: {error.strerror}")
     texts = (text.decode("utf-8", "replace") for text in (done.stdout, done.stderr))
     return Ended(name, done.returncode, *texts)
+
+
+def ask(
+    program: str,
+    *arguments: str,
+    good: Collection[int] = (0,),
+    seconds: float = COMMAND_SECONDS,
+    environment: Mapping[str, str] | None = None,
+) -> Ended:
+    """Runs a program as the settings name it; raises `NoAnswerError` unless its status is good."""
+    done = ended([*shlex.split(program), *arguments], seconds, environment)
+    if done.status not in good:
+        raise NoAnswerError(done.trouble(" ".join(_ERROR.findall(done.output))))
+    if len(done.output) > _LONGEST_ANSWER:
+        raise NoAnswerError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
+    return done
