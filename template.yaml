@@ -56,12 +56,6 @@ Parameters:
     MinValue: 60
     MaxValue: 86400
     Description: Time window of FlapMoves in seconds
-  MovesPerSecond:
-    Type: Number
-    Default: 5
-    MinValue: 1
-    MaxValue: 100
-    Description: AssociateAddress calls per second that EC2 allows this account after a burst. Raise it if AWS raised your limit
   LogRetentionDays:
     Type: Number
     Default: 30
@@ -137,7 +131,6 @@ Globals:
         DRIFT_SECONDS: !Ref DriftSeconds
         FLAP_MOVES: !Ref FlapMoves
         FLAP_WINDOW_SECONDS: !Ref FlapWindowSeconds
-        MOVES_PER_SECOND: !Ref MovesPerSecond
         FUNCTION_TIMEOUT_SECONDS: "9"
         ROUTES: !Ref OverlayAddresses
         ROUTES_ROLE: !Ref RouteTablesRole

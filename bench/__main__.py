@@ -34,7 +34,6 @@ from bench.overload import overload  # noqa: E402
 from bench.rows import CONTENDERS, OVERLAY_CONTENDERS, Row, overlay_rows, rows  # noqa: E402
 from bench.scale import reading, watch  # noqa: E402
 from bench.ways import ways  # noqa: E402
-from bench.zone import lost_zone  # noqa: E402
 from lab.cluster import enclosure  # noqa: E402
 
 ROUNDS, STARTS = 2_000, 7
@@ -224,7 +223,7 @@ def on_clusters(arguments: argparse.Namespace) -> dict[str, Any]:
 def main() -> int:
     """Measures, prints and writes."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    known = ("decisions", "ways", "counts", "scale", "zone", "overload", *CLUSTER_PARTS)
+    known = ("decisions", "ways", "counts", "scale", "overload", *CLUSTER_PARTS)
     parser.add_argument("--only", nargs="+", choices=known, default=list(known), metavar="PART")
     parser.add_argument("--rounds", type=int, default=5, help="runs of each trial of the contest")
     parser.add_argument("--calm", type=float, default=600.0, help="seconds of calm to watch")
@@ -247,10 +246,6 @@ def main() -> int:
         print(f"EC2's words of an instance are read in {told['reading_ms']} ms")
         for look in told["scale"]:
             print(f"a look at {look['clusters']} clusters: {look['ms']} ms each, {look['calls']}")
-    if "zone" in arguments.only:
-        told["zone"] = [lost_zone(1_000, turns=turns) for turns in (True, False)]
-        for zone in told["zone"]:
-            print(f"a lost zone, {'in turns' if zone['turns'] else 'each for itself'}: {zone}")
     if "overload" in arguments.only:
         told["overload"] = overload(arguments.flood)
     told |= on_clusters(arguments)

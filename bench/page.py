@@ -81,13 +81,6 @@ calls of one check. To read what EC2 says about each instance takes {reading} ms
 |---|---|---|---|---|
 """
 
-_ZONE = """
-1,000 clusters lose the zone of their active node at once, in virtual time. EC2's published limit
-for AssociateAddress alone takes {limit:.0f} s.
-
-| | last address moved, s | last one with a priority, s | calls that EC2 refused |
-|---|---|---|---|
-"""
 
 _COUNTS = """
 These are counted, and a test compares them:
@@ -105,7 +98,7 @@ once. Meanwhile the service of one cluster restarts again and again.
 |---|---|---|---|
 """
 
-NEEDED = frozenset({"contest", "figures", "ways", "counts", "scale", "zone", "overload"})
+NEEDED = frozenset({"contest", "figures", "ways", "counts", "scale", "overload"})
 """The parts of the results without which there is no page."""
 
 
@@ -146,11 +139,6 @@ def _many(results: Mapping[str, Any]) -> str:
         calls = (look["calls"].get(name, 0) for name in ("BatchGetItem", "PutItem"))
         dry_runs = look["calls"].get("AssociateAddress", 0)
         text += _line((f"{look['clusters']:,}", str(look["ms"]), *map(str, calls), str(dry_runs)))
-    text += _ZONE.format(limit=results["zone"][0]["limit_s"])
-    for zone in results["zone"]:
-        name = "with turns, as shipped" if zone["turns"] else "if each tried again every 2 s"
-        last = (f"{zone[which]:.0f}" for which in ("last_s", "last_with_priority_s"))
-        text += _line((name, *last, f"{zone['throttled_calls']:,}"))
     text += _COUNTS
     for name, count in results["counts"].items():
         text += _line((name, f"{count:,}"))

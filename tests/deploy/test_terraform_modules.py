@@ -56,7 +56,7 @@ module "web" {
     vip = {
       destination  = "10.99.0.10/32"
       route_tables = { a = "rtb-1", b = "rtb-2" }
-      options      = { priority = "1" }
+      options      = { serve-without = "no" }
     }
     db = { destination = "10.99.0.11/32", route_tables = { a = "rtb-1" } }
   }
@@ -67,8 +67,8 @@ TABLES_1, TABLES_2 = (
     f'{{ destination = "10.99.0.1{n}/32", route_tables = {{ a = "rtb-{n}" }} }}' for n in (1, 2)
 )
 OF_AN_INSTANCE = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
-OF_A_ROUTE = {tags.TAG_PRIORITY, tags.TAG_SERVE_WITHOUT}
-OF_AN_ADDRESS = {tags.TAG_PRIORITY, tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT}
+OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT}
+OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT}
 
 
 def text(folder: str) -> str:
@@ -129,8 +129,8 @@ def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Ter
     made = r'\+ key +=\s"(.+)"\n.*\+ resource_id = "(rtb-.+)"\n.*\+ value +=\s"(.+)"'
     tagged = re.findall(made, planned)
     assert sorted(tagged) == [
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-1", "web resource=vip priority=1"),
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-2", "web resource=vip priority=1"),
+        ("eip-arbiter:route:10.99.0.10/32", "rtb-1", "web resource=vip serve-without=no"),
+        ("eip-arbiter:route:10.99.0.10/32", "rtb-2", "web resource=vip serve-without=no"),
         ("eip-arbiter:route:10.99.0.11/32", "rtb-1", "web resource=db"),
         ("eip-arbiter:routes", "rtb-1", "yes"),
         ("eip-arbiter:routes", "rtb-2", "yes"),

@@ -49,9 +49,9 @@ TAGS = {
         ),
     ),
     tags.TAG_PRIORITY: (
-        "Elastic IP, instance",
+        "instance",
         (
-            "a whole number. Addresses above 0 move first when EC2's rate limit makes many wait."
+            "a whole number."
             " If two instances could take over, the one with the higher number does. Default: 0"
         ),
     ),

@@ -35,12 +35,12 @@ def test_the_arbiter_takes_a_tag_as_the_page_sets_it(key: str, value: str) -> No
 
 def test_the_arbiter_takes_every_option_of_the_page() -> None:
     assert len(TAGS) == 2
-    assert len(OPTIONS) == 3
+    assert len(OPTIONS) == 2
     value = f"web {' '.join(OPTIONS)}"
     key = "eip-arbiter:route:10.99.0.10/32"
     (said,) = declared({"Tags": [{"Key": key, "Value": value}]}).values()
     assert said.wrong_of("10.99.0.10/32") == ""
-    assert (said.serve_without, said.goes_first) == (False, True)
+    assert not said.serve_without
 
 
 CLUSTER = """

@@ -205,10 +205,6 @@ class _Ports:
     def read(self, cluster_id: str) -> Snapshot | None:
         raise UnaskedError(cluster_id)
 
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """Nobody else waits."""
-        return at_ms + (0 if first else step_ms)
-
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """The history decides nothing."""
 

@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from eip_arbiter.aws.state_item import from_snapshot
-from eip_arbiter.aws.turns import FAR_MS
 from eip_arbiter.decision.forgetting import former_with, unheld
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
@@ -50,7 +49,6 @@ class MemoryStore:
         self._members: dict[str, str] = {}
         self.history: dict[tuple[str, int, int, str, int, str], HistoryEntry] = {}
         self.is_retried = False
-        self._turns = {True: 0, False: 0}
 
     @contextlib.contextmanager
     def retried(self) -> Iterator[None]:
@@ -214,7 +212,7 @@ class MemoryStore:
             association_id=address.association_id or None,
             interface_id=address.interface_id or None,
             denials=address.denials,
-            turn_ms=address.turn_ms,
+            throttled=address.throttled,
         )
         if not self.may_settle(known, granted):
             its_own = settled == known and known.term == address.term
@@ -250,12 +248,6 @@ class MemoryStore:
         """Adds a line; a repeated step keeps its first one."""
         step = (entry.at_ms, entry.version, entry.resource, entry.term, entry.kind)
         self.history.setdefault((entry.cluster_id, *step), entry)
-
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """The next free turn of those that go first, or of all."""
-        lines = [self._turns[True]] if first else self._turns.values()
-        self._turns[first] = max(at_ms, *(t for t in lines if t <= at_ms + FAR_MS), 0) + step_ms
-        return self._turns[first]
 
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""

@@ -207,14 +207,6 @@ class Ports(_Steps):
         """Passed on."""
         self._dynamodb(lambda: self._region.store.append_history(entry))
 
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """Passed on; other clusters may have taken turns before, as where a zone is lost."""
-        region = self._region
-        others_ms = int(1000 * region.until_calm(region.rng.choice((0.0, 0.0, 2.0, 20.0, 90.0))))
-        return self._dynamodb(
-            lambda: region.store.take_turn(at_ms + others_ms, step_ms, first=first)
-        )
-
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """Passed on."""
         self._dynamodb(lambda: self._region.store.drop_waiting(cluster_id, told))

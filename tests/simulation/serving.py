@@ -89,7 +89,7 @@ def i6_dead_holder_is_replaced(watch: Watch, node: Node, resource: str) -> str |
         or watch.world.region.routes.refused_until(address.allocation_id) > began
         or watch.world.region.keeps_back(node.instance_id)
         or weather.is_bad
-        or address.turn_ms  # EC2's limit on calls may let it wait for longer than a start can
+        or address.throttled  # EC2's rate limit may make it wait for longer than a start can
         or any(n.peer.resources[resource].busy for n in others)
     ):
         return None

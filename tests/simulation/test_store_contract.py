@@ -158,15 +158,15 @@ def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
     assert isinstance(subject.store.settle(resumed.snapshot, settled), Committed)
 
 
-def test_a_settlement_ends_the_waiting_for_a_turn(subject: Subject, known: Snapshot) -> None:
-    waits = replace(granted(known), turn_ms=NOW + 60_000)
+def test_a_settlement_ends_the_throttling(subject: Subject, known: Snapshot) -> None:
+    waits = replace(granted(known), throttled=True)
     outcome = subject.store.commit(known, waits, ())
     assert isinstance(outcome, Committed)
-    assert outcome.snapshot.addresses["eip"].turn_ms == waits.turn_ms
-    settled = replace(waits, phase=Phase.SETTLED, turn_ms=0)
+    assert outcome.snapshot.addresses["eip"].throttled
+    settled = replace(waits, phase=Phase.SETTLED, throttled=False)
     after = subject.store.settle(outcome.snapshot, settled)
     assert isinstance(after, Committed)
-    assert after.snapshot.addresses["eip"].turn_ms == 0
+    assert after.snapshot.addresses["eip"].throttled is False
 
 
 def test_a_settlement_of_a_former_term_or_move_is_lost(subject: Subject, known: Snapshot) -> None:

@@ -176,13 +176,6 @@ def test_one_that_lost_its_tag_keeps_its_place_while_a_node_speaks_of_its_resour
     assert set(given_up.addresses) == {"eip", "vip"}
 
 
-def test_who_goes_first_is_the_tags_word() -> None:
-    first = replace(tag("eip", 1), goes_first=True)
-    plan = agreed(state(entry("eip", 1)), (first,), NOW)
-    assert plan.addresses == {"eip": entry("eip", 1, goes_first=True)}
-    assert kinds(plan) == ["chosen"]
-
-
 def test_whether_a_service_may_start_without_its_address_is_the_tags_word() -> None:
     waits = replace(tag("eip", 1), serve_without=False)
     plan = agreed(state(entry("eip", 1)), (waits,), NOW)

@@ -172,6 +172,27 @@ def test_what_ec2_said_at_first_does_not_bar_the_way_out(
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1)
 
 
+def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
+    cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    claim, as_usual = local.n1_dies(cluster), local.arbiter
+    ec2 = Outage(as_usual.floating_ips, "RequestLimitExceeded")
+    local.arbiter = replace(as_usual, floating_ips=ec2)
+    local.hear(claim)
+    local.wait(WAY_OUT_MS / 1000)
+    retry_seconds = as_usual.policy.retry_ms / 1000
+    # A try for which no time was left says nothing about EC2.
+    for code in ("RequestLimitExceeded", "DeadlineTooNear") * 6:
+        ec2.first = code
+        local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
+        assert not ec2.first, "it was tried"
+    assert (cluster.world.holder(), ec2.taken_off) == ("n1", 0)
+    local.arbiter = as_usual
+    local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
+    assert (cluster.world.holder(), cluster.address.throttled) == ("n2", False)
+
+
 def test_a_call_without_an_answer_may_have_moved_it(cluster: Cluster, local: Local) -> None:
     """EC2 may then refuse to put there what is there already: its documents do not say."""
     local.settle_on_n1(cluster)

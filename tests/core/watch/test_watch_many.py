@@ -39,16 +39,14 @@ def test_each_cluster_has_its_dry_runs_in_turn_and_after_all_the_others() -> Non
 
 
 @pytest.mark.parametrize(
-    ("lasts_ms", "waits_ms", "holds_back"),
-    [(1_000, 0, True), (STUCK_MS, 0, False), (STUCK_MS, 5_000, True)],
-    ids=["now", "stuck", "its turn is ahead"],
+    ("lasts_ms", "throttled", "holds_back"),
+    [(1_000, False, True), (STUCK_MS, False, False), (STUCK_MS, True, True)],
+    ids=["now", "stuck", "throttled"],
 )
 def test_a_move_has_ec2s_tokens_for_itself_unless_it_is_stuck(
-    lasts_ms: int, waits_ms: int, *, holds_back: bool
+    lasts_ms: int, *, throttled: bool, holds_back: bool
 ) -> None:
-    moving = address(
-        phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, turn_ms=NOW + waits_ms if waits_ms else 0
-    )
+    moving = address(phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, throttled=throttled)
     assert _is_moving(snapshot(at=moving), NOW) is holds_back
 
 

@@ -154,13 +154,6 @@ class Store(Protocol):
         """Adds a line to the history; the first writing of a line stays."""
         ...
 
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """The next free turn, not before `at_ms`, of all addresses that wait for EC2's limit.
-
-        Turns are `step_ms` apart. Who goes `first` waits for its like alone.
-        """
-        ...
-
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
         ...

@@ -40,7 +40,7 @@ _SECONDS = {
     "FUNCTION_TIMEOUT_SECONDS": "function_timeout_ms",
     "FLAP_WINDOW_SECONDS": "brake_window_ms",
 }
-_NUMBERS = {"FLAP_MOVES": "brake_moves", "MOVES_PER_SECOND": "moves_per_second"}
+_NUMBERS = {"FLAP_MOVES": "brake_moves"}
 
 
 class SettingsError(RuntimeError):

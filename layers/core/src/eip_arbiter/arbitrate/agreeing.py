@@ -115,7 +115,7 @@ class _Making:
                 self.new.append(tag)
 
     def take_choice(self) -> None:
-        """What people choose by a tag alone: who may start without it, and who goes first."""
+        """What people choose by a tag alone: whether the service may start without it."""
         for tag in self.tagged:
             entry = self.entries.get(tag.resource)
             if entry is not None and entry.serve_without != tag.serve_without:
@@ -123,10 +123,6 @@ class _Making:
                 sentence = f"the service of {_it(tag)} {does} from now on, by EC2's tags"
                 entry = replace(entry, serve_without=tag.serve_without)
                 self._change("chosen", entry, sentence)
-            if entry is not None and entry.goes_first != tag.goes_first:
-                goes = "goes first" if tag.goes_first else "goes after those with a priority"
-                sentence = f"{_it(tag)} {goes} where EC2's limit makes many wait, by EC2's tags"
-                self._change("chosen", replace(entry, goes_first=tag.goes_first), sentence)
 
     def reindex(self) -> None:
         """All other private addresses at once, or none: by halves, two would have one place."""

@@ -113,7 +113,7 @@ class Arbiter:
             or (
                 address.phase is Phase.MOVING
                 and address.holder == node.instance_id
-                and not address.turn_ms
+                and not address.throttled
                 and self.clock() - address.changed_at_ms >= self.policy.retry_ms
             )
             for address in claimed

@@ -82,8 +82,8 @@ class Mover:
         """
         interface_id = node.interface_id
         lasts_ms = self.clock() - address.changed_at_ms
-        # One that only waited for its turn was not tried, let alone in vain.
-        was_tried = address.denied_term != address.term and not address.turn_ms
+        # If EC2 refuses or throttles the call, the way out would leave the address with nobody.
+        was_tried = address.denied_term != address.term and not address.throttled
         could_not = lasts_ms >= WAY_OUT_MS and was_tried
         # What has no private address is no Elastic IP, whose calls alone failed that day.
         is_elastic = address.private_ip_index is not None

@@ -16,14 +16,7 @@ from eip_arbiter.decision import transition
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import (
-    THROTTLED,
-    Committed,
-    MoveFailedError,
-    Store,
-    StoreUnansweredError,
-    Telemetry,
-)
+from eip_arbiter.ports import THROTTLED, Committed, MoveFailedError, Store, Telemetry
 
 COMMITS_TRIED = 2
 
@@ -92,12 +85,9 @@ class Settler:
 
     def _failed(self, snapshot: Snapshot, address: Address, error: MoveFailedError) -> Snapshot:
         """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
-        turn_ms = self._turn(address, error)
-        waits_s = (turn_ms - self.clock()) / 1000
-        its_turn = f"EC2's limit on calls lets it have its turn in about {waits_s:.0f} s"
         failure = (
             f"{address.public_ip} ({address.resource}) was not moved under term {address.term}: "
-            f"{error}; {its_turn if waits_s > 0 else 'it stays moving'} and is resumed by R031"
+            f"{error}; it stays moving and is resumed by R031"
         )
         self.telemetry.count("MoveFailed", snapshot.cluster_id)
         self.telemetry.failed(failure, **narrating.fields(snapshot, address))
@@ -110,30 +100,11 @@ class Settler:
         # What EC2 said to an earlier try must not stand for what it makes of this one.
         before = address.denied_term if error.refused else 0
         denied_term = address.term if error.is_denial else before
-        again = replace(address, denied_term=denied_term, turn_ms=turn_ms)
+        was_asked = error.code != "DeadlineTooNear"
+        throttled = (error.refused and error.code in THROTTLED) if was_asked else address.throttled
+        again = replace(address, denied_term=denied_term, throttled=throttled)
         tried = self._tried(snapshot, again, told, soon=error.refused)
         return tried or self.outbox.drop(snapshot, told)
-
-    def _turn(self, address: Address, error: MoveFailedError) -> int:
-        """When the move is to be tried again, where EC2 throttled it; 0 for soon.
-
-        With a zone, all of its addresses move at once. Were each tried again every few seconds,
-        nobody could say how long it takes, and the calls in vain would be many times those that
-        count. Who tried out of its turn, since somebody else was granted the address, keeps it.
-        """
-        now = self.clock()
-        if error.code not in THROTTLED or not error.refused:
-            return 0
-        if address.turn_ms > now:
-            return address.turn_ms
-        step_ms = 1000 // self.policy.moves_per_second
-        try:
-            return self.store.take_turn(now, step_ms, first=address.goes_first)
-        except StoreUnansweredError as unanswered:
-            self.telemetry.failed(
-                f"{address.public_ip} got no turn and is tried soon: {unanswered}"
-            )
-            return 0
 
     def _tried(
         self, snapshot: Snapshot, address: Address, told: Collection[int], *, soon: bool
@@ -153,7 +124,7 @@ class Settler:
                 found,
                 deadline_ms=min(soon_ms, found.deadline_ms) if soon else found.deadline_ms,
                 denied_term=address.denied_term,
-                turn_ms=address.turn_ms,
+                throttled=address.throttled,
             )
             if waits == found:
                 return None

@@ -17,7 +17,7 @@ from eip_arbiter.decision.snapshot import (
     id_mark,
 )
 
-DENIALS, DENIED, TURN, WAITS = "dn", "no", "tu", "w"
+DENIALS, DENIED, THROTTLED, WAITS = "dn", "no", "tu", "w"
 
 
 def from_address(address: Address) -> dict[str, Any]:
@@ -45,8 +45,7 @@ def from_address(address: Address) -> dict[str, Any]:
         "mv": list(address.recent_moves_ms),
         DENIALS: address.denials,
         DENIED: address.denied_term,
-        TURN: address.turn_ms,
-        "gf": address.goes_first,
+        THROTTLED: address.throttled,
         "eo": list(address.ended_orders),
     }
     raw.update({name: value for name, value in optional.items() if value})
@@ -78,8 +77,7 @@ def to_address(resource: str, raw: Mapping[str, Any]) -> Address:
         denials=raw.get(DENIALS, 0),
         denied_term=raw.get(DENIED, 0),
         serve_without=not raw.get(WAITS, False),
-        turn_ms=raw.get(TURN, 0),
-        goes_first=raw.get("gf", False),
+        throttled=bool(raw.get(THROTTLED)),
     )
 
 

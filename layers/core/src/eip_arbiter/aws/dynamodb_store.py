@@ -14,10 +14,9 @@ from eip_contract import state_item as key
 from eip_contract.report import NodeReport
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.address_item import DENIALS, TURN, from_address
+from eip_arbiter.aws.address_item import DENIALS, THROTTLED, from_address
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
-from eip_arbiter.aws.turns import Turns
 from eip_arbiter.decision.forgetting import former_with, unheld
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
@@ -227,8 +226,8 @@ class DynamoDbStore(StateTable):
             DENIALS: address.denials,
         }
         waited = ""
-        if granted.turn_ms:
-            names["#tu"], values[":tu"], waited = TURN, address.turn_ms, f", {path}.#tu = :tu"
+        if granted.throttled:
+            values[":tu"], waited = address.throttled, f", {path}.{THROTTLED} = :tu"
         outcome = self._update(
             snapshot.cluster_id,
             f"SET {path}.#p = :settled, {path}.ch = :now, {path}.#as = :as, {path}.#e = :e,"
@@ -280,10 +279,6 @@ class DynamoDbStore(StateTable):
             "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,
         }
         self._put_new(item)
-
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """One UpdateItem, and two more for the first one that waits."""
-        return Turns(self._client, self._table).take(at_ms, step_ms, first=first)
 
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """One UpdateItem; it changes no version, as it changes nothing that is decided on."""

@@ -14,7 +14,6 @@ from eip_arbiter.aws.ec2_calls import ask, once, refused
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     TAG_CLUSTER,
-    TAG_PRIORITY,
     TAG_PRIVATE_IP_INDEX,
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
@@ -125,7 +124,6 @@ def _address(found: AddressTypeDef) -> Address:
         public_ip=public_ip(found),
         private_ip_index=whole(tags, TAG_PRIVATE_IP_INDEX),
         serve_without=is_true(tags, TAG_SERVE_WITHOUT, default=True),
-        goes_first=whole(tags, TAG_PRIORITY) > 0,
         wrong_tags=wrong_of_address(tags),
         association_id=found.get("AssociationId") or None,
         interface_id=found.get("NetworkInterfaceId") or None,

@@ -71,7 +71,6 @@ class Carried:
             kind=KIND,
             private_ip_index=None,
             serve_without=said.serve_without,
-            goes_first=said.goes_first,
             wrong_tags=self.wrong or wrong,
             association_id=association.association_id if association else None,
             interface_id=association.interface_id if association else None,

@@ -13,12 +13,10 @@ from typing import TYPE_CHECKING
 
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
-    TAG_PRIORITY,
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
     as_map,
     is_true,
-    whole,
     wrong_of_address,
 )
 
@@ -29,7 +27,7 @@ TAG_ROUTES = "eip-arbiter:routes"
 """On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
 the keys below, which name the destinations."""
 DECLARED = "eip-arbiter:route:"
-_OPTIONS = (TAG_RESOURCE, TAG_PRIORITY, TAG_SERVE_WITHOUT)
+_OPTIONS = (TAG_RESOURCE, TAG_SERVE_WITHOUT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,11 +46,6 @@ class Declared:
     def serve_without(self) -> bool:
         """Whether the service may start before the routes lead to its node."""
         return is_true(self.options, TAG_SERVE_WITHOUT, default=True)
-
-    @property
-    def goes_first(self) -> bool:
-        """Whether it goes first where EC2's limit makes many wait."""
-        return whole(self.options, TAG_PRIORITY) > 0
 
     def wrong_of(self, destination: str) -> str:
         """Which of it cannot be taken; "" for nothing. Nothing can be taken instead."""

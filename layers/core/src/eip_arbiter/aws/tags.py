@@ -66,16 +66,13 @@ def wrong_of_instance(tags: Mapping[str, str], interfaces: Collection[str], take
 
 def wrong_of_address(tags: Mapping[str, str]) -> str:
     """Which tags of an Elastic IP do not fit; "" for none. Nothing can be taken instead."""
-    no_number, no_priority = (
-        not _is_whole(tags.get(tag) or "0") for tag in (TAG_PRIVATE_IP_INDEX, TAG_PRIORITY)
-    )
+    no_number = not _is_whole(tags.get(TAG_PRIVATE_IP_INDEX) or "0")
     no_name = not NAME.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE)
     no_word = tags.get(TAG_SERVE_WITHOUT, "").lower() not in ("", *_YES, *_NO)
     return _told(
         tags,
         {
             TAG_PRIVATE_IP_INDEX: no_number and "not a whole number from 0 on",
-            TAG_PRIORITY: no_priority and "not a whole number from 0 on",
             TAG_RESOURCE: no_name and "not the name of a resource",
             TAG_SERVE_WITHOUT: no_word and "neither true nor false",
         },

@@ -95,7 +95,7 @@ class _Asker:
         wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING
         if is_denied and wants_it and _another_could_serve(case):
             return reasons.DENIED
-        is_slow = address.turn_ms or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
+        is_slow = address.throttled or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
         waits = self.state.claim is not None and not self._is_banned
         return reasons.EARLY if waits and is_slow and address.serve_without else None
 

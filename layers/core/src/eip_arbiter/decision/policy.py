@@ -30,7 +30,6 @@ class Policy:
     for the resource's start.
     `brake_moves` in `brake_window_ms`: so many automatic moves put the flap brake on. `follow_ms`:
     how long an order's target may leave the address unclaimed while Pacemaker starts elsewhere.
-    `moves_per_second`: EC2's limit on AssociateAddress, once an account's burst is used up.
     """
 
     answer_ms: int = 3_000
@@ -44,7 +43,6 @@ class Policy:
     brake_moves: int = 3
     brake_window_ms: int = 600_000
     follow_ms: int = 30_000
-    moves_per_second: int = 5
 
     def problems(self) -> list[str]:
         """Every way in which the times contradict each other, in words; empty when they fit."""

@@ -46,12 +46,6 @@ def move_is_stuck(case: Case) -> bool:
     return case.address.phase is Phase.MOVING and under_way_ms >= case.policy.move_ms
 
 
-def its_turn(case: Case) -> str:
-    """When a move that EC2's limit on calls makes wait has its turn, after a statement; or ""."""
-    waits_s = (case.address.turn_ms - case.now_ms) // 1000
-    return f"; EC2's limit on calls lets it have its turn in {waits_s} s" if waits_s > 0 else ""
-
-
 def brake_is_on(case: Case) -> bool:
     """Whether the flap brake is on.
 
@@ -80,8 +74,7 @@ def obstacles(case: Case) -> tuple[str, ...]:
     """What holds back a failover of the address to whichever node."""
     address, found = case.address, list(holds(case))
     if move_is_stuck(case):
-        text = f"the move of {address.public_ip} under term {address.term} is stuck"
-        found.append(text + its_turn(case))
+        found.append(f"the move of {address.public_ip} under term {address.term} is stuck")
     mute = case.holder and _says_nothing(case, case.holder)
     if mute:
         found.append(mute)

@@ -83,17 +83,10 @@ def r030_moving(case: Case) -> Decision | None:
 
 
 def r031_resume(case: Case) -> Decision | None:
-    """A move is under way, its deadline has passed, and it still goes to the right node.
-
-    Where EC2 has throttled it, it waits for its turn among all addresses of the account.
-    """
+    """A move is under way, its deadline has passed, and it still goes to the right node."""
     if not _goes_on(case):
         return None
     name, term = case.name(case.address.holder), case.address.term
-    waits_s = (case.address.turn_ms - case.now_ms) / 1000
-    if waits_s > 0:
-        text = f"the move of {_it(case)} to {name} (term {term}) waits for EC2's limit on calls"
-        return Keep("R031", f"{text}: its turn is in {waits_s:.0f} s", calm=True)
     return Resume(
         "R031", f"the move of {_it(case)} to {name} (term {term}) was not finished; it is resumed"
     )

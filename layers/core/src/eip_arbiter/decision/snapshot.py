@@ -209,8 +209,8 @@ class Address:
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
     nothing; an id alone is older. `recent_moves_ms`: when it moved by itself. `denials`: so often
     in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
-    before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `turn_ms`: its move
-    is not tried again before, since EC2 limits calls. `goes_first`: where many wait for that.
+    before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
+    rate limit stopped the last try to move it.
     `answers`: by instance id, what those are told who ask for it.
     """
 
@@ -234,8 +234,7 @@ class Address:
     wrong_tags: str = ""
     serve_without: bool = True
     denied_term: int = 0
-    turn_ms: int = 0
-    goes_first: bool = False
+    throttled: bool = False
     kind: str = ELASTIC_IP
 
     @property

@@ -86,5 +86,5 @@ def settle(address: Address, association_id: str, interface_id: str, now_ms: int
         interface_id=interface_id,
         changed_at_ms=now_ms,
         denials=address.denials + 1 if denied else 0,
-        turn_ms=0,
+        throttled=False,
     )

@@ -101,7 +101,7 @@ def _condition(case: Case) -> Condition:
         return Condition("critical", what, address.answers[address.rival].at_ms)
     if address.phase is Phase.MOVING:
         stuck = readiness.move_is_stuck(case)
-        says = ("its move is stuck" if stuck else "is being moved") + readiness.its_turn(case)
+        says = "its move is stuck" if stuck else "is being moved"
         return Condition("critical" if stuck else "warning", says, address.changed_at_ms)
     if holder is None:
         return Condition("critical", "no node holds it", address.changed_at_ms)

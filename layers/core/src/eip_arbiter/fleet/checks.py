@@ -94,8 +94,8 @@ def of_address(case: Case) -> Check:
         since = _for(case, address.changed_at_ms) if stuck else ""
         if stuck and case.holder and case.state_on(case.holder) == "started":
             text = f"{case.holder.name} serves without {it}, which EC2 has not moved{since}"
-            return Check("address", ok=False, sentence=text + readiness.its_turn(case))
-        text = f"{it} {state} under term {address.term}{since}{readiness.its_turn(case)}"
+            return Check("address", ok=False, sentence=text)
+        text = f"{it} {state} under term {address.term}{since}"
         return Check("address", not stuck, text)
     if case.holder is None:
         text = f"no node holds {it}{_for(case, address.changed_at_ms)}"

@@ -238,7 +238,7 @@ def _is_moving(snapshot: Snapshot, now_ms: int) -> bool:
     """Whether a move of the cluster may need EC2's tokens now."""
     return any(
         address.phase is Phase.MOVING
-        and now_ms - max(address.changed_at_ms, address.turn_ms) < STUCK_MS
+        and (address.throttled or now_ms - address.changed_at_ms < STUCK_MS)
         for address in snapshot.addresses.values()
     )
 
