@@ -90,13 +90,9 @@ def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
 
 
 def refused(answer: Item) -> str:
-    """Why an operator's request was refused, said as the sentence and under its first name."""
-    assert answer == {
-        "outcome": "refused",
-        "sentence": answer["reason"],
-        "reason": answer["reason"],
-    }
-    return str(answer["reason"])
+    """Why an operator's request was refused."""
+    assert answer == {"outcome": "refused", "sentence": answer["sentence"]}
+    return str(answer["sentence"])
 
 
 def dead_letters(aws: EmbeddedAws) -> list[Item]:

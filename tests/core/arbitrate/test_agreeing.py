@@ -68,13 +68,6 @@ def test_a_name_that_another_address_has_in_the_state_is_refused(
     assert refused.value.reason == "ambiguous_address"
 
 
-def test_two_entries_of_one_allocation_become_the_one_that_is_tagged() -> None:
-    legacy = state(entry("eip", 1, term=3), entry("vip", 1, term=9))
-    assert agreed(legacy, (tag("eip", 1),), NOW).addresses == {"eip": entry("eip", 1, term=3)}
-    renamed = agreed(legacy, (tag("third", 1),), NOW).addresses
-    assert renamed == {"third": entry("third", 1, term=9)}
-
-
 def test_an_address_without_a_tag_stays_and_one_of_another_cluster_leaves() -> None:
     before = state(entry("eip", 1), entry("vip", 2, 1))
     assert agreed(before, (), NOW).addresses == before.addresses

@@ -203,16 +203,3 @@ def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
     assert len(set(at)) == 1
     lines = inspection.tell_history({"cluster": cluster.id})["lines"]
     assert [line["rule"] for line in lines] == ["acknowledge", "resume", "pause", "R050"]
-
-
-def test_a_line_from_before_lines_had_a_version_is_read(
-    cluster: Cluster, local: Local, inspection: Any
-) -> None:
-    local.settle_on_n1(cluster)
-    (line,) = cluster.history()
-    _, at_ms, _, *of = line["sk"]["S"].split("#")
-    old = {**line, "sk": {"S": "#".join(["history", at_ms, *of])}}
-    cluster.aws.client("dynamodb", "lab").put_item(TableName=cluster.table_name, Item=old)
-    one, other = inspection.tell_history({"cluster": cluster.id})["lines"]
-    assert one == other
-    assert (one["kind"], one["resource"], one["term"]) == ("grant", "eip", 1)

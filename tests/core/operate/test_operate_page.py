@@ -41,14 +41,13 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
         said = cluster.aws.invoke("Operate", request).result
         if said["outcome"] == "unknown":  # a busy machine's table answered too late: ask once more
             said = cluster.aws.invoke("Operate", request).result
-        said.pop("outcome_0_1", None)  # told once, in the page's first paragraphs
         assert shape(said) == shape(answer), verb
         assert said["outcome"], verb
         assert said["sentence"], verb
 
 
 def test_the_page_has_every_verb(cluster: Cluster) -> None:
-    refused = cluster.operate("none of them")["reason"]
+    refused = cluster.operate("none of them")["sentence"]
     verbs = refused.removeprefix("the verb is 'none of them': it is one of ").split(", ")
     table = re.findall(r"^\| `([\w-]+)` \|", PAGE.read_text(), re.MULTILINE)
     assert sorted(table) == verbs

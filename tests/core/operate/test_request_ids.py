@@ -112,23 +112,6 @@ def test_a_dry_run_of_a_known_order_says_that_it_would_do_nothing(
     assert cluster.table() == before
 
 
-def test_an_id_that_the_version_before_kept_is_known(cluster: Cluster, local: Local) -> None:
-    local.settle_on_n1(cluster)
-    aws = cluster.aws.client("dynamodb", "lab")
-    aws.update_item(
-        TableName=cluster.table_name,
-        Key={"pk": {"S": f"cluster#{cluster.id}"}, "sk": {"S": "state"}},
-        UpdateExpression="SET a.eip.eo = :id",
-        ExpressionAttributeValues={":id": {"S": "ops-1"}},
-    )
-    order = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
-    assert local.operate({**order, "request_id": "ops-1"})["outcome"] == "ended"
-    assert cluster.world.holder() == "n1"
-    assert local.operate({**order, "request_id": "ops-2"})["outcome"] == "moved"
-    assert local.operate({**order, "request_id": "ops-1"})["order"] == "ops-1"
-    assert cluster.address.term == 2
-
-
 def test_what_is_only_accepted_does_not_speak_of_the_grant_before(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     answer = cluster.operate("switchover", holder="n1", target="n2")

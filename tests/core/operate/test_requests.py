@@ -212,16 +212,3 @@ class TestPauseUntil:
             operate(local.arbiter, request, "request-1")
         assert str(refusal.value) == f"until is {shown(until)}{why}"
         assert cluster.snapshot.paused_until_ms == 0
-
-
-def test_scripts_of_version_0_1_find_its_words(cluster: Cluster) -> None:
-    cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2"))
-    asked: list[tuple[str, dict[str, Any]]] = [
-        ("status", {}),
-        ("plan", {"node": "n1"}),
-        ("history", {}),
-        ("failover", {"target": "n2", "dry_run": True}),
-    ]
-    before = [cluster.operate(verb, **more)["outcome_0_1"] for verb, more in asked]
-    assert before == ["told", "planned", "told", "would move"]

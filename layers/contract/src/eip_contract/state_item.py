@@ -115,7 +115,7 @@ class ClusterStatus:
 
     `last_reports` maps an instance id to the `(incarnation, seq)` that the control plane has seen
     last; a reader that watches it advance knows that the other node still speaks. `paused_until_ms`
-    is 0 where the cluster is not paused; `table_id` is "" where an older version made the item.
+    is 0 where the cluster is not paused.
     `late` are the instances whose last report was delivered too late to tell that they speak now;
     `former` has the last reports of those that were forgotten. `own_elastic_ips` are by
     instance and private address those that are none of the cluster's, as EC2 said last;

@@ -263,7 +263,7 @@ def _recorded(snapshot: Snapshot, address: Address) -> Association | None:
 class HistoryLine:
     """One line of a cluster's history; `kind` is grant or note.
 
-    `version` is the state's after the step; 0 of a line that was written before lines had it.
+    `version` is the state's after the step.
     `evidence`: the reports that were known then, by instance id, as JSON.
     """
 

@@ -100,9 +100,10 @@ class _Making:
 
     def take_known(self) -> None:
         """Each tagged address of which the state knows the allocation, or the resource."""
+        known = {address.allocation_id: address for address in self.snapshot.addresses.values()}
         for tag in self.tagged:
             there = self.snapshot.addresses.get(tag.resource)
-            mine = _entry_of(tag, self.snapshot.addresses)
+            mine = known.get(tag.allocation_id)
             if mine is not None and mine.resource == tag.resource:
                 self.entries[tag.resource] = mine
             elif mine is not None:
@@ -175,12 +176,6 @@ class _Making:
         self.changes.append((what, address, sentence))
 
 
-def _entry_of(tag: Address, known: Mapping[str, Address]) -> Address | None:
-    """The entry of this allocation; of several that an older version left, the tag's or newest."""
-    mine = [address for address in known.values() if address.allocation_id == tag.allocation_id]
-    return max(mine, key=lambda a: (a.resource == tag.resource, a.term), default=None)
-
-
 def _of_exchange(known: Address, tag: Address) -> str:
     if known.public_ip == tag.public_ip:
         what = tag.allocation_id.partition(":")[0]  # what follows names the address once more
@@ -202,11 +197,6 @@ def _exchanged(known: Address, tag: Address) -> Address:
         association_id=tag.association_id,
         interface_id=tag.interface_id,
     )
-
-
-def _index_differs(tag: Address, entries: Mapping[str, Address]) -> bool:
-    entry = entries.get(tag.resource)
-    return entry is not None and entry.private_ip_index != tag.private_ip_index
 
 
 def _must_wait(snapshot: Snapshot, entry: Address, tag: Address, now_ms: int) -> str | None:

@@ -14,7 +14,6 @@ from eip_arbiter.decision.snapshot import (
     Order,
     OrderKind,
     Phase,
-    id_mark,
 )
 
 DENIALS, DENIED, THROTTLED, WAITS = "dn", "no", "tu", "w"
@@ -63,15 +62,14 @@ def to_address(resource: str, raw: Mapping[str, Any]) -> Address:
         kind=raw.get(key.KIND, ELASTIC_IP),
         holder=raw.get(key.HOLDER),
         term=raw[key.TERM],
-        # An older version could leave a move to nobody, which there is no way to finish.
-        phase=Phase(raw[key.PHASE]) if raw.get(key.HOLDER) else Phase.SETTLED,
+        phase=Phase(raw[key.PHASE]),
         association_id=raw.get("as") or None,
         interface_id=raw.get("e") or None,
         deadline_ms=raw.get("d", 0),
         changed_at_ms=raw.get("ch", 0),
         rule=raw.get("r", ""),
         order=_to_order(raw.get(key.ORDER)),
-        ended_orders=_to_marks(raw.get("eo", [])),
+        ended_orders=tuple(raw.get("eo", [])),
         answers={i: Answer(*fields) for i, fields in raw.get(key.ANSWERS, {}).items()},
         recent_moves_ms=tuple(raw.get("mv", ())),
         denials=raw.get(DENIALS, 0),
@@ -79,11 +77,6 @@ def to_address(resource: str, raw: Mapping[str, Any]) -> Address:
         serve_without=not raw.get(WAITS, False),
         throttled=bool(raw.get(THROTTLED)),
     )
-
-
-def _to_marks(raw: str | list[str]) -> tuple[str, ...]:
-    """The marks of ended orders; an item that was written before has the last one's id instead."""
-    return (id_mark(raw),) if isinstance(raw, str) else tuple(raw)
 
 
 def from_order(order: Order) -> dict[str, Any]:

@@ -33,10 +33,8 @@ class DynamoDbHistory:
         )
         lines = []
         for item in answer["Items"]:
-            # A line of before has no version in its key.
-            _, at_ms, *version, resource, term, kind = item["sk"]["S"].split("#")
+            _, at_ms, version, resource, term, kind = item["sk"]["S"].split("#")
             rule, _, sentence = item["sentence"]["S"].partition(": ")
-            numbered = int(version[0]) if version else 0
-            of = int(at_ms), resource, int(term), kind, rule, sentence, numbered
+            of = int(at_ms), resource, int(term), kind, rule, sentence, int(version)
             lines.append(HistoryLine(*of, evidence=item.get("evidence", {}).get("S", "")))
         return tuple(lines)

@@ -106,13 +106,12 @@ def to_seen(item: Mapping[str, Any]) -> Seen:
     return Seen(
         silent_since_ms=item.get("silent", {}),
         unready={
-            resource: Unready(since_ms, int(told), tuple(problems))
+            resource: Unready(since_ms, told, tuple(problems))
             for resource, (since_ms, told, problems) in item.get("unready", {}).items()
         },
         ec2={
-            # What was written before has no time of its own for the refusals.
-            resource: Ec2Word(at_ms, tuple(drift), refusals, *(asked_ms or [at_ms]))
-            for resource, (at_ms, drift, refusals, *asked_ms) in item.get("ec2", {}).items()
+            resource: Ec2Word(at_ms, tuple(drift), refusals, asked_ms)
+            for resource, (at_ms, drift, refusals, asked_ms) in item.get("ec2", {}).items()
         },
         answered=item.get("answered", {}),
     )

@@ -47,18 +47,6 @@ from eip_arbiter.ports import StoreUnansweredError
 
 Verb = Callable[[Mapping[str, Any]], dict[str, Any]]
 
-OUTCOMES_BEFORE = {
-    ("status", "ok"): "told",
-    ("history", "ok"): "told",
-    ("break-glass", "ok"): "told",
-    ("plan", "ok"): "planned",
-    ("doctor", "ok"): "well",
-    ("doctor", "problems"): "ill",
-    ("", "would-move"): "would move",
-    ("", "would-not-move"): "would not move",
-}
-"""The words of version 0.1, by verb ("" for any) and outcome, for scripts. They go with 0.3."""
-
 
 def operate(
     arbiter: Arbiter, payload: Any, invocation_id: str, further: Mapping[str, Verb] | None = None
@@ -85,19 +73,12 @@ def operate(
         what = "missing" if verb is None else shown(verb)
         raise RefusedError(f"the verb is {what}: it is one of {', '.join(sorted(verbs))}")
     try:
-        return _with_old_word(verb, _in_spite_of_others(verbs[verb], payload))
+        return _in_spite_of_others(verbs[verb], payload)
     except StoreUnansweredError as error:
         # A read is refused before: what is left is the write of a verb that changes something.
         sentence = f"{verb} may or may not have been done ({error}); `status` and `history` tell"
         arbiter.telemetry.failed(sentence)
         return {"outcome": "unknown", "sentence": sentence}
-
-
-def _with_old_word(verb: str, answer: dict[str, Any]) -> dict[str, Any]:
-    """The answer, with the word of version 0.1 for its outcome where that was another one."""
-    word = OUTCOMES_BEFORE.get((verb, answer["outcome"]))
-    word = word or OUTCOMES_BEFORE.get(("", answer["outcome"]))
-    return {**answer, "outcome_0_1": word} if word else answer
 
 
 def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any]:

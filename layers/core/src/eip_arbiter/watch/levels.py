@@ -17,8 +17,7 @@ from eip_arbiter.decision.snapshot import Node
 class Levels:
     """How many are in each trouble now that an alarm is about: addresses, of standbys nodes.
 
-    A level lasts as long as its trouble, unlike an event. The order of the fields is kept in the
-    table.
+    A level lasts as long as its trouble, unlike an event.
     """
 
     not_ready: int = 0
