@@ -16,22 +16,8 @@ Metadata:
     Labels: [elastic-ip, floating-ip, failover, high-availability, pacemaker, corosync, multi-az]
 
 Parameters:
-  # The bounds of the times are chosen so that every allowed combination keeps the timing rule:
-  # MoveSeconds + AnswerSeconds + 2 alert reports of 1 s + 2 s that the resource agent keeps
-  # < StartTimeoutSeconds, were it the least (11 + 4 + 2 + 2 < 20), and the same for a side without quorum.
+  # Every value within the bounds keeps the timing rule of docs/timing.md.
   # CloudFormation refuses a value outside them before anything changes; the functions check again.
-  AnswerSeconds:
-    Type: Number
-    Default: 3
-    MinValue: 2
-    MaxValue: 4
-    Description: Seconds that the active node may be silent when another node claims its address
-  MoveSeconds:
-    Type: Number
-    Default: 10
-    MinValue: 10
-    MaxValue: 11
-    Description: Seconds that a move may take before another invocation resumes it
   StartTimeoutSeconds:
     Type: Number
     Default: 60
@@ -125,8 +111,6 @@ Globals:
         STACK_NAME: !Ref AWS::StackName
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
-        ANSWER_SECONDS: !Ref AnswerSeconds
-        MOVE_SECONDS: !Ref MoveSeconds
         START_TIMEOUT_SECONDS: !Ref StartTimeoutSeconds
         DRIFT_SECONDS: !Ref DriftSeconds
         FLAP_MOVES: !Ref FlapMoves

@@ -168,7 +168,6 @@ def test_settings_are_raised_to_twice_of_what_was_seen_and_something() -> None:
 def deployed(name: str, value: int) -> list[str]:
     """What the product itself says of a value; independent of what the run asks it."""
     declared = TEMPLATE["Parameters"]
-    times = {name: declared[name]["Default"] for name in ("AnswerSeconds", "MoveSeconds")}
     call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
     start = declared["StartTimeoutSeconds"]
     start_seconds = start["Default"]
@@ -182,8 +181,6 @@ def deployed(name: str, value: int) -> list[str]:
         needed = {"EIP_AGENT_CLUSTER_ID": "c", "EIP_AGENT_BUS": "b", "EIP_AGENT_TABLE": "tab"}
         assert load_settings(os.devnull, {**environment, **needed}).metadata_lag_seconds == value
     return Policy(
-        answer_ms=1000 * times["AnswerSeconds"],
-        move_ms=1000 * times["MoveSeconds"],
         start_timeout_ms=1000 * start_seconds,
         function_timeout_ms=1000 * TEMPLATE["Globals"]["Function"]["Timeout"],
         ec2_call_ms=call_ms,
@@ -248,7 +245,6 @@ def test_a_wait_is_told_for_the_half_that_it_was_for() -> None:
     [
         ("EC2_READ_SECONDS", 6, 7, "must be below the function timeout"),
         ("StartTimeoutSeconds", 600, 601, "may be 20 to 600"),
-        ("AnswerSeconds", 4, 5, "may be 2 to 4"),
         ("metadata_lag_seconds", 300, 301, "up to 300"),
     ],
 )

@@ -35,7 +35,6 @@ def main() -> None:
         EmbeddedAws(
             ROOT / "template.yaml",
             work_dir=Path(folder),
-            parameters={"AnswerSeconds": "2"},
             minute_seconds=0,
         ) as aws,
     ):

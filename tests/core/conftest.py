@@ -38,11 +38,10 @@ NewCluster = Callable[..., Cluster]
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
     work_dir = tmp_path_factory.mktemp("aws")
-    # The shortest answer time that the template allows, and retries without Lambda's minute.
+    # Retries without Lambda's minute.
     with EmbeddedAws(
         ROOT / "template.yaml",
         work_dir=work_dir,
-        parameters={"AnswerSeconds": "2"},
         async_retry_seconds=(0.05, 0.05),
         minute_seconds=0,  # the watch looks when a test says so
     ) as aws:

@@ -46,7 +46,7 @@ def problems_of(environment: Mapping[str, str]) -> list[str]:
 def test_the_deployed_settings_hold(deployed: Mapping[str, str]) -> None:
     settings = read_settings(deployed)
     assert settings.policy.problems() == []
-    assert settings.policy.answer_ms == 2_000
+    assert settings.policy.drift_ms == 15_000
 
 
 @pytest.mark.parametrize("function", ["Arbitrate", "Operate", "Watch"])
@@ -78,8 +78,7 @@ def test_all_contradictions_are_said_at_once(deployed: Mapping[str, str]) -> Non
     wrong = {
         **deployed,
         "TABLE_NAME": "",
-        "ANSWER_SECONDS": "3.5",
-        "MOVE_SECONDS": "7",
+        "FLAP_WINDOW_SECONDS": "3.5",
         "FUNCTION_TIMEOUT_SECONDS": "7",
         "START_TIMEOUT_SECONDS": "9",
         "DRIFT_SECONDS": "0",
@@ -87,20 +86,24 @@ def test_all_contradictions_are_said_at_once(deployed: Mapping[str, str]) -> Non
     problems = problems_of(wrong)
     assert [problem.split(" ")[0] for problem in problems[:3]] == [
         "TABLE_NAME",
-        "ANSWER_SECONDS",
+        "FLAP_WINDOW_SECONDS",
         "drift_ms",
     ]
     assert "the resource agent keeps (7000 ms), or a start gives up" in problems[3]
     assert problems[4].startswith("twice the answer time (a claimant without quorum)")
-    assert "function timeout (7000 ms) must be below the move deadline" in problems[5]
-    assert "one EC2 call (7000 ms)" in problems[6]
-    assert len(problems) == 7
+    assert "one EC2 call (7000 ms)" in problems[5]
+    assert len(problems) == 6
+
+
+def test_a_function_must_not_outlive_the_deadline_of_its_move(deployed: Mapping[str, str]) -> None:
+    (problem,) = problems_of({**deployed, "FUNCTION_TIMEOUT_SECONDS": "10"})
+    assert "function timeout (10000 ms) must be below the move deadline" in problem
 
 
 @pytest.mark.parametrize("value", ["", " 3", "-3", "3s", "0x3", "٣", "1e1"])
 def test_what_is_no_whole_number_of_seconds_is_a_problem(
     deployed: Mapping[str, str], value: str
 ) -> None:
-    assert problems_of({**deployed, "ANSWER_SECONDS": value}) == [
-        f"ANSWER_SECONDS is {value!r}, not a whole number of seconds"
+    assert problems_of({**deployed, "FLAP_WINDOW_SECONDS": value}) == [
+        f"FLAP_WINDOW_SECONDS is {value!r}, not a whole number of seconds"
     ]

@@ -29,7 +29,7 @@ def update(aws: EmbeddedAws) -> Iterator[Update]:
     """Updates the stack with other parameters, and takes it back in the end."""
 
     def to(**parameters: str) -> Stack:
-        translation = translate(ROOT / "template.yaml", {"AnswerSeconds": "2", **parameters})
+        translation = translate(ROOT / "template.yaml", parameters)
         updated = Stack(translation, aws.site, former=aws.stack)
         updated.deploy()
         aws.stack = updated
@@ -64,7 +64,7 @@ def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
     eventually(lambda: held.hits == 1, "the call to EC2 is held back")
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     before = cluster.table().keys()
-    update(AnswerSeconds="4", LogRetentionDays="7")
+    update(DriftSeconds="40", LogRetentionDays="7")
     meanwhile = [cluster.put(cluster.claims("n2", lost=())) for _ in range(3)]
     for event in meanwhile:
         (taken,) = invocations.of_event(event)
@@ -89,7 +89,7 @@ def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
     ]
     assert cluster.granted_terms() == [1, 2]
     assert before <= cluster.table().keys()
-    assert aws.functions.get("Arbitrate").spec.environment["ANSWER_SECONDS"] == "4"
+    assert aws.functions.get("Arbitrate").spec.environment["DRIFT_SECONDS"] == "40"
     assert cluster.say(cluster.runs("n2")).error is None, "by the new version"
 
 
@@ -104,9 +104,9 @@ def test_a_move_that_the_old_version_began_is_resumed_by_the_new_one(
     assert refused.hits >= 1
     refused.clear()
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
-    update(AnswerSeconds="4", MoveSeconds="11")
+    update(DriftSeconds="40")
     newer = Local(aws)
-    assert newer.arbiter.policy.answer_ms == 4_000
+    assert newer.arbiter.policy.drift_ms == 40_000
     newer.now_ms = local.now_ms
     newer.hear(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_ms / 1000)
     assert newer.told.of("decided")[0] == "R031"
@@ -123,7 +123,7 @@ def test_an_environment_of_the_old_version_takes_nothing_new(
     cluster.say(cluster.runs("n1"))
     old = aws.functions.get("Arbitrate").environments()
     assert old
-    update(AnswerSeconds="3")
+    update(DriftSeconds="30")
     assert cluster.say(cluster.runs("n1")).cold
     assert not any(environment.alive for environment in old)
 

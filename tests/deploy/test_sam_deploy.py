@@ -124,15 +124,15 @@ def test_a_newer_version_updates_in_place_and_replaces_nothing_that_holds_data(
     before, layers = one.resources("one"), core_layers(one)
     with (one.built / "Core/python/eip_arbiter/__init__.py").open("a") as newer:
         newer.write("# a newer version\n")
-    done = one.deploy("one", AnswerSeconds="4", LogRetentionDays="7")
+    done = one.deploy("one", DriftSeconds="40", LogRetentionDays="7")
     assert done.returncode == 0, done.stdout + done.stderr
     assert one.stack("one")["StackStatus"] == "UPDATE_COMPLETE"
     after = one.resources("one")
     for name in ("Table", "Bus", "DeadLetters", "Notices", *FUNCTIONS):
         assert after[name] == before[name]
     assert core_layers(one).isdisjoint(layers), "the functions run the newer version"
-    assert answer_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "4")
-    assert answer_seconds(one, "two") == dict.fromkeys(FUNCTIONS, "3"), "the other one's stay"
+    assert drift_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "40")
+    assert drift_seconds(one, "two") == dict.fromkeys(FUNCTIONS, "15"), "the other one's stay"
     groups = one.client("logs").describe_log_groups(logGroupNamePrefix="/aws/lambda/one-")
     assert {group["retentionInDays"] for group in groups["logGroups"]} == {7}
     assert operate(one, "one", verb="status", cluster="web")["paused_until_ms"], (
@@ -152,13 +152,13 @@ def core_layers(aws: Emulator) -> set[str]:
     }
 
 
-def answer_seconds(aws: Emulator, stack: str) -> dict[str, str]:
+def drift_seconds(aws: Emulator, stack: str) -> dict[str, str]:
     physical = {name: identity for name, (_, identity) in aws.resources(stack).items()}
     lam = aws.client("lambda")
     configured = {
         name: lam.get_function_configuration(FunctionName=physical[name]) for name in FUNCTIONS
     }
-    return {n: c["Environment"]["Variables"]["ANSWER_SECONDS"] for n, c in configured.items()}
+    return {n: c["Environment"]["Variables"]["DRIFT_SECONDS"] for n, c in configured.items()}
 
 
 def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator) -> None:
@@ -170,7 +170,7 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
     broken = text.replace("\nResources:\n", f"\nResources:\n{taken}", 1)
     assert broken != text
     (one.built / "broken.yaml").write_text(broken)
-    done = one.deploy("one", "broken.yaml", AnswerSeconds="2")
+    done = one.deploy("one", "broken.yaml", DriftSeconds="20")
     assert done.returncode != 0
     happened = [
         (event["LogicalResourceId"], event["ResourceStatus"], event.get("ResourceStatusReason", ""))
@@ -185,9 +185,9 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
     assert ("Arbitrate", "UPDATE_COMPLETE") in {event[:2] for event in half}, "it was half way"
     assert one.stack("one")["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE"
     assert one.resources("one") == before
-    assert answer_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "4")
+    assert drift_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "40")
     assert operate(one, "one", verb="resume", cluster="web")["outcome"] == "resumed"
-    assert one.deploy("one", AnswerSeconds="3").returncode == 0, "and it can be updated again"
+    assert one.deploy("one", DriftSeconds="30").returncode == 0, "and it can be updated again"
 
 
 def test_a_deleted_stack_leaves_its_table(one: Emulator) -> None:

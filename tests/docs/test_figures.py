@@ -74,17 +74,21 @@ FIGURES = (
     Figure(
         "docs/runbook.md",
         "# s after a refusal, # s after a timeout",
-        (policy.Policy().retry_ms / 1000, PARAMETERS["MoveSeconds"]["Default"]),
+        (policy.Policy().retry_ms / 1000, policy.Policy().move_ms / 1000),
     ),
     Figure(
         "docs/concepts.md",
-        "has not answered for # seconds (`AnswerSeconds`)",
-        (PARAMETERS["AnswerSeconds"]["Default"],),
+        "has not answered for # seconds",
+        (policy.Policy().answer_ms / 1000,),
     ),
     Figure(
         "docs/timing.md",
-        "The function's timeout (# s) must be below `MoveSeconds`, and one EC2 call (# s)",
-        (TEMPLATE["Globals"]["Function"]["Timeout"], core.EC2_CALL_MS / 1000),
+        "The function's timeout (# s) must be below a move's deadline (# s), and one EC2 call (# s)",
+        (
+            TEMPLATE["Globals"]["Function"]["Timeout"],
+            policy.Policy().move_ms / 1000,
+            core.EC2_CALL_MS / 1000,
+        ),
     ),
     Figure(
         "docs/timing.md",

@@ -64,7 +64,7 @@ def _time_to_hear(allowed: Allowed) -> Allowed:
 
 
 VARIANTS: dict[str, Callable[[Allowed], Allowed]] = {
-    "`AnswerSeconds`, as shipped": _shipped,
+    "3 s, as shipped": _shipped,
     "the holder's own promise": _own_promise,
     "time to hear of it": _time_to_hear,
 }

@@ -20,8 +20,6 @@ BOUNDED = {
     for name, declaration in DECLARED.items()
     if "MinValue" in declaration or "MaxValue" in declaration
 }
-TOUCHING = {"AnswerSeconds", "MoveSeconds", "StartTimeoutSeconds"}
-"""The parameters of the timing rule."""
 
 
 def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, str]:
@@ -44,7 +42,7 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
 def test_every_number_that_is_a_time_is_bounded() -> None:
     times = {name for name in DECLARED if name.endswith("Seconds")}
     assert times <= BOUNDED.keys()
-    assert times >= TOUCHING
+    assert "StartTimeoutSeconds" in times
 
 
 def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
@@ -59,22 +57,10 @@ def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
         assert settings.policy.start_timeout_ms == values["StartTimeoutSeconds"] * 1000
 
 
-def test_the_bounds_are_as_wide_as_the_timing_rule_allows(resources: dict[str, Any]) -> None:
-    """The rule is what bounds them: one second more at the tightest corner breaks it."""
-    tightest = {
-        "AnswerSeconds": BOUNDED["AnswerSeconds"][1],
-        "MoveSeconds": BOUNDED["MoveSeconds"][1],
-    }
-    least = BOUNDED["StartTimeoutSeconds"][0]
-    read_settings(environment(resources, tightest | {"StartTimeoutSeconds": least}))
-    with pytest.raises(RuntimeError, match="must be below the resource's start timeout"):
-        read_settings(environment(resources, tightest | {"StartTimeoutSeconds": least - 1}))
-
-
 def outside() -> list[tuple[str, str]]:
     below = [(name, str(low - 1)) for name, (low, _) in BOUNDED.items()]
     above = [(name, str(high + 1)) for name, (_, high) in BOUNDED.items()]
-    return [*below, *above, ("AnswerSeconds", "three"), ("LogRetentionDays", "2")]
+    return [*below, *above, ("DriftSeconds", "three"), ("LogRetentionDays", "2")]
 
 
 @pytest.mark.parametrize(("name", "value"), outside(), ids=lambda item: item)

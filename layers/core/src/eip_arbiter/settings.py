@@ -33,8 +33,6 @@ EC2_LOOK_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
 """The longest that one EC2 call of `doctor` can take, which is not retried."""
 
 _SECONDS = {
-    "ANSWER_SECONDS": "answer_ms",
-    "MOVE_SECONDS": "move_ms",
     "DRIFT_SECONDS": "drift_ms",
     "START_TIMEOUT_SECONDS": "start_timeout_ms",
     "FUNCTION_TIMEOUT_SECONDS": "function_timeout_ms",
