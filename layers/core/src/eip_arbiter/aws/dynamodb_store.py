@@ -14,7 +14,6 @@ from eip_contract import state_item as key
 from eip_contract.report import NodeReport
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.address_item import DENIALS, THROTTLED, from_address
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
 from eip_arbiter.decision.forgetting import former_with, unheld
@@ -96,7 +95,7 @@ class DynamoDbStore(StateTable):
             f"{_KNOWN_NODE} AND (attribute_not_exists({known}) OR {known}.t < :t"
             f" OR ({known}.t = :t AND {known}.s IN ({', '.join(overtaken)})))",
             {"#i": instance_id},
-            {":e": shape.from_evidence(evidence), ":t": at_ms, **overtaken},
+            {":e": shape.EC2_EVIDENCE.write(evidence), ":t": at_ms, **overtaken},
         )
         # An older event than the one known changes nothing, but its snapshot is as good as any.
         return shape.to_snapshot(before.cluster_id, written.item) if written.item else None
@@ -131,14 +130,14 @@ class DynamoDbStore(StateTable):
     def _add(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> bool:
         """Whether the node is written, with the addresses if any: these need a state without."""
         names = {"#i": node.instance_id, "#v": key.VERSION}
-        values: dict[str, Any] = {":n": shape.from_node(node), ":one": 1}
+        values: dict[str, Any] = {":n": shape.NODE.write(node), ":one": 1}
         sets, condition = [f"{key.MEMBERS}.#i = :n", "#v = #v + :one"], "attribute_exists(pk)"
         if addresses:
             condition += f" AND size({key.ADDRESSES}) = :zero"
             values[":zero"] = 0
         for index, address in enumerate(addresses):
             names[f"#a{index}"] = address.resource
-            values[f":a{index}"] = from_address(address)
+            values[f":a{index}"] = shape.ADDRESS.write(address)
             sets.append(f"{key.ADDRESSES}.#a{index} = :a{index}")
         update = f"SET {', '.join(sets)}"
         return isinstance(self._update(cluster_id, update, condition, names, values), Written)
@@ -148,7 +147,7 @@ class DynamoDbStore(StateTable):
     ) -> Committed | LostRace:
         """One UpdateItem, conditional on the version."""
         change = Change(snapshot, None)
-        entries = {resource: from_address(a) for resource, a in addresses.items()}
+        entries = {resource: shape.ADDRESS.write(a) for resource, a in addresses.items()}
         change.values[":all"] = entries
         return self._changed(
             change,
@@ -170,7 +169,7 @@ class DynamoDbStore(StateTable):
         sets = f"{change.sets}, {key.FORMER} = :former"
         for index, address in enumerate(unheld(snapshot, instance_ids)):
             names[f"#a{index}"] = address.resource
-            change.values[f":a{index}"] = from_address(address)
+            change.values[f":a{index}"] = shape.ADDRESS.write(address)
             sets += f", {key.ADDRESSES}.#a{index} = :a{index}"
         change.names |= names
         return self._changed(
@@ -188,7 +187,7 @@ class DynamoDbStore(StateTable):
         told: Collection[int] = (),
     ) -> Committed | LostRace:
         """One UpdateItem, conditional on the version and on every report that counted."""
-        change, record = Change(snapshot, line), from_address(address)
+        change, record = Change(snapshot, line), shape.ADDRESS.write(address)
         change.names["#r"], change.values[":a"] = address.resource, record
         change.rest_on(rested_on)
         return self._changed(
@@ -202,36 +201,25 @@ class DynamoDbStore(StateTable):
     ) -> Committed | LostRace:
         """One UpdateItem of the fields that a move changes: an order that came meanwhile stays."""
         path, granted = f"{key.ADDRESSES}.#r", snapshot.addresses[address.resource]
-        # "as" is a reserved word of expressions, so the fields go by names.
-        names = {"#v": key.VERSION, "#r": address.resource, "#t": key.TERM, "#p": key.PHASE}
-        names |= {"#as": "as", "#e": "e", "#dn": DENIALS}
-        values = {
-            ":one": 1,
-            ":term": address.term,
-            ":moving": key.MOVING,
-            ":settled": address.phase.value,
-            ":now": address.changed_at_ms,
-            ":granted": granted.changed_at_ms,
-            ":deadline": granted.deadline_ms,
-            ":as": address.association_id or "",
-            ":e": address.interface_id or "",
-            ":dn": address.denials,
-        }
         written = {
             key.TERM: address.term,
             key.PHASE: address.phase.value,
             "ch": address.changed_at_ms,
             "as": address.association_id or "",
             "e": address.interface_id or "",
-            DENIALS: address.denials,
+            "dn": address.denials,
         }
-        waited = ""
         if granted.throttled:
-            values[":tu"], waited = address.throttled, f", {path}.{THROTTLED} = :tu"
+            written["tu"] = address.throttled
+        # "as" is a reserved word of expressions, so the fields go by names.
+        names = {"#v": key.VERSION, "#r": address.resource} | {f"#{k}": k for k in written}
+        values = {f":{k}": value for k, value in written.items()}
+        values |= {":one": 1, ":term": address.term, ":moving": key.MOVING}
+        values |= {":granted": granted.changed_at_ms, ":deadline": granted.deadline_ms}
+        sets = ", ".join(f"{path}.#{k} = :{k}" for k in written)
         outcome = self._update(
             snapshot.cluster_id,
-            f"SET {path}.#p = :settled, {path}.ch = :now, {path}.#as = :as, {path}.#e = :e,"
-            f" {path}.#dn = :dn, #v = #v + :one{waited}{removed(told, names)}",
+            f"SET {sets}, #v = #v + :one{removed(told, names)}",
             f"{path}.#t = :term AND {path}.#p = :moving AND {path}.ch = :granted"
             f" AND {path}.d = :deadline",
             names,

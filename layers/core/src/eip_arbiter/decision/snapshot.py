@@ -41,11 +41,11 @@ class LastReport:
     quorate: bool
     quorum_mode: str
     members: tuple[str, ...]
-    suspects: Mapping[str, int]
     resources: Mapping[str, ResourceState]
-    awaiting: tuple[str, ...]
-    failing: tuple[str, ...]
-    public_ips: tuple[str, ...] | None
+    suspects: Mapping[str, int] = field(default_factory=dict)
+    awaiting: tuple[str, ...] = ()
+    failing: tuple[str, ...] = ()
+    public_ips: tuple[str, ...] | None = None
     order: OrderProgress | None = None
     late_ms: int = 0
 

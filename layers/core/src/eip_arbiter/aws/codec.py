@@ -1,0 +1,45 @@
+"""Writes a dataclass as a map with short keys, and reads it back, from one table of its fields."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import MISSING, fields
+from typing import Any, NamedTuple
+
+
+class Key(NamedTuple):
+    """The key of a field, and how its value is converted. The table returns lists for tuples."""
+
+    name: str
+    read: Callable[[Any], Any] = lambda raw: tuple(raw) if isinstance(raw, list) else raw
+    write: Callable[[Any], Any] = lambda value: list(value) if isinstance(value, tuple) else value
+    always: bool = False
+
+
+class Codec[T]:
+    """Leaves out a field that has its default, unless `always`. Ignores keys that it lacks."""
+
+    def __init__(self, of: type[T], /, **keys: str | Key) -> None:
+        self._of = of
+        self._keys = {name: Key(key) if isinstance(key, str) else key for name, key in keys.items()}
+        self._defaults = {
+            each.name: each.default if each.default_factory is MISSING else each.default_factory()
+            for each in fields(of)  # type: ignore[arg-type] # only dataclasses come here
+        }
+
+    def write(self, value: T) -> dict[str, Any]:
+        """The map, exactly as the table returns it: a repeated write knows its work by that."""
+        return {
+            key.name: key.write(getattr(value, name))
+            for name, key in self._keys.items()
+            if key.always or getattr(value, name) != self._defaults[name]
+        }
+
+    def read(self, raw: Mapping[str, Any], /, **given: Any) -> T:
+        """The value; `given` are the fields that are stored outside this map."""
+        found = {
+            name: key.read(raw[key.name])
+            for name, key in self._keys.items()
+            if key.always or key.name in raw
+        }
+        return self._of(**found, **given)

@@ -1,0 +1,32 @@
+"""An update keeps the table, so the item's format stays: the sample was written by version 0.2."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from eip_arbiter.aws import state_item as shape
+from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Order
+
+SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
+
+
+def test_an_item_of_the_version_before_is_read() -> None:
+    snapshot = shape.to_snapshot("web", json.loads(SAMPLE))
+    assert snapshot.addresses["eip"] == Address("eip", "eipalloc-1", "203.0.113.1")
+    vip = snapshot.addresses["vip"]
+    assert (vip.denied_term, vip.term, vip.deadline_ms, vip.changed_at_ms) == (20, 21, 22, 23)
+    assert (vip.private_ip_index, vip.serve_without, vip.throttled) == (None, False, True)
+    assert vip.order == Order("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
+    assert snapshot.nodes["i-2"].ec2 == Ec2Evidence("stopped", 52, 53)
+    assert (snapshot.paused_by, snapshot.pause_replaced) == ("alice", "bob")
+
+
+def test_it_is_written_as_it_was_but_for_turns_and_their_priority() -> None:
+    item = json.loads(SAMPLE)
+    snapshot = shape.to_snapshot("web", item)
+    del item["a"]["vip"]["gf"]
+    item["a"]["vip"]["tu"] = True
+    written = shape.from_snapshot(snapshot)
+    assert written == {name: item[name] for name in written}
+    assert {str(line.version): shape.LINE.write(line) for line in snapshot.waiting} == item["x"]
