@@ -83,7 +83,7 @@ FIGURES = (
     ),
     Figure(
         "docs/timing.md",
-        "The function's timeout (# s) must be below a move's deadline (# s), and one EC2 call (# s)",
+        "function's timeout (# s) must be below a move's deadline (# s), and one EC2 call (# s)",
         (
             TEMPLATE["Globals"]["Function"]["Timeout"],
             policy.Policy().move_ms / 1000,
