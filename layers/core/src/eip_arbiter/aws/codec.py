@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple, TypeVar
+
+T = TypeVar("T")
 
 
 class Key(NamedTuple):
@@ -16,7 +18,7 @@ class Key(NamedTuple):
     always: bool = False
 
 
-class Codec[T]:
+class Codec(Generic[T]):
     """Leaves out a field that has its default, unless `always`. Ignores keys that it lacks."""
 
     def __init__(self, of: type[T], /, **keys: str | Key) -> None:
