@@ -70,7 +70,7 @@ class Aws:
         return {}
 
     def surveyed(self) -> Surveyed:
-        """As `comparing.Survey` says."""
+        """As `looks.Preflight` says."""
         found = {}
         for cluster in self.names:
             allocation_id = self._own(self._address.allocation_id, cluster)
@@ -81,7 +81,7 @@ class Aws:
         return Surveyed(found)
 
     def instances(self) -> Mapping[str, tuple[str, Node]]:
-        """As `comparing.Survey` says."""
+        """As `looks.Preflight` says."""
         return {
             self._own(node.instance_id, cluster): (
                 cluster,
@@ -98,13 +98,17 @@ class Aws:
             for node in self._nodes
         }
 
-    def refusal(self, *_where: str) -> str | None:
+    def reached(self, _cluster_id: str) -> Mapping[str, bool]:
+        """There are no routes."""
+        return {}
+
+    def dry_run(self, *_where: str) -> str | None:
         """No objection."""
         self.made["AssociateAddress"] += 1
         return None
 
     def calls(self, _allocation_id: str) -> int:
-        """As `rehearsing.Rehearser` says."""
+        """As `looks.Preflight` says."""
         return 1
 
 

@@ -200,16 +200,8 @@ class Preflight(CountedEc2):
         return Kinds(self, *self._region.surveyed_kinds).surveyed()
 
     def calls(self, allocation_id: str) -> int:
-        """As `ec2_inventory.Ec2Preflight`."""
+        """As `looks.Preflight`."""
         return 1 if self.knows(allocation_id) else len(Place.of(allocation_id).tables)
-
-    def refusal(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
-        """As `ec2_inventory.Ec2Preflight`."""
-        kinds = Kinds(self, *self._region.surveyed_kinds)
-        try:
-            return kinds.dry_run(allocation_id, interface_id, private_ip)
-        except MoveFailedError as unanswered:
-            return unanswered.code
 
     def knows(self, any_id: str) -> bool:
         """As the shipped kind."""
@@ -247,8 +239,11 @@ class Preflight(CountedEc2):
         if self._region.weather.strikes("ec2_error"):
             raise MoveFailedError("RequestLimitExceeded", "throttled")
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002
+    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
         """Why EC2 would refuse."""
+        if not self.knows(allocation_id):
+            others = Kinds(*self._region.surveyed_kinds)
+            return others.dry_run(allocation_id, interface_id, private_ip)
         self._come(DRY_RUN_SECONDS)
         refused = self._region.ec2.refused[interface_id] > 0
         return "InvalidNetworkInterfaceID.NotFound" if refused else None

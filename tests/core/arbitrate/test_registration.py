@@ -11,7 +11,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate.registering import departed
-from eip_arbiter.aws.ec2_inventory import Ec2Inventory
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Order, Phase, Snapshot
 from eip_arbiter.operate.requests import RefusedError
 from eip_arbiter.ports import Committed
@@ -140,7 +140,7 @@ class TestAnElasticIpOfTheNodesOwn:
             "Instances"
         ][0]
         assert made["PublicIpAddress"]
-        found = Ec2Inventory(ec2).node(made["InstanceId"])
+        found = Ec2(ec2).node(made["InstanceId"])
         assert found is not None
         assert found[1].own_elastic_ips == {}
 
@@ -289,7 +289,7 @@ def test_the_primary_interface_gets_the_addresses_unless_a_tag_names_another() -
         return {**made, "Attachment": {"DeviceIndex": index}}
 
     client: Any = OneInstance(interface(1), interface(0), interface(2))
-    found = Ec2Inventory(client).node("i-1")
+    found = Ec2(client).node("i-1")
     assert found is not None
     assert found[1].interface_id == "eni-0"
 
@@ -301,7 +301,7 @@ def test_of_several_network_cards_the_first_has_the_primary_interface() -> None:
     first = {"NetworkCardIndex": 0, "DeviceIndex": 0}
     primary = {"NetworkInterfaceId": "eni-0", "PrivateIpAddress": "10.0.0.1", "Attachment": first}
     client: Any = OneInstance(other, primary)
-    found = Ec2Inventory(client).node("i-1")
+    found = Ec2(client).node("i-1")
     assert found is not None
     assert found[1].interface_id == "eni-0"
 
@@ -310,7 +310,7 @@ def test_private_addresses_count_by_number_however_ec2_lists_them() -> None:
     listed = [{"PrivateIpAddress": f"10.0.0.{n}"} for n in (100, 20, 50, 9)]
     interface = {"NetworkInterfaceId": "eni-1", "PrivateIpAddress": "10.0.0.50"}
     client: Any = OneInstance({**interface, "PrivateIpAddresses": listed})
-    found = Ec2Inventory(client).node("i-1")
+    found = Ec2(client).node("i-1")
     assert found is not None
     assert found[1].private_ips == ("10.0.0.50", "10.0.0.9", "10.0.0.20", "10.0.0.100")
 
@@ -325,7 +325,7 @@ def test_a_terminated_instance_that_an_order_names_is_not_forgotten() -> None:
 
 def test_an_interface_with_ipv6_addresses_only_can_take_no_elastic_ip() -> None:
     client: Any = OneInstance({"NetworkInterfaceId": "eni-1", "PrivateIpAddresses": []})
-    found = Ec2Inventory(client).node("i-1")
+    found = Ec2(client).node("i-1")
     assert found is not None
     assert found[1].private_ips == ()
 

@@ -9,8 +9,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_address import Ec2Addresses
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
 from eip_arbiter.aws.tags import TAG_CLUSTER, wrong_of_address, wrong_of_instance
 from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.operate.inspecting import Inspection
@@ -87,7 +87,7 @@ def ill(local: Local, cluster: Cluster) -> str:
     """What the doctor complains about."""
     nothing: Any = None
     inspection = Inspection(
-        local.arbiter, nothing, memory=nothing, fleet=nothing, looks=Ec2Preflight(local.ec2)
+        local.arbiter, nothing, memory=nothing, fleet=nothing, looks=Ec2(local.ec2)
     )
     answer = inspection.doctor({"cluster": cluster.id})
     return "" if answer["outcome"] == "ok" else str(answer["sentence"])

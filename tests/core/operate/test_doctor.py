@@ -11,7 +11,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Order
 from eip_arbiter.operate.checkup import ASKING_MS
 from eip_arbiter.operate.inspecting import Inspection
@@ -279,7 +279,7 @@ class TestWithoutEc2:
             aws_secret_access_key="nothing",
             config=EC2_LOOK_CONFIG,
         )
-        answer = replace(inspection, looks=Ec2Preflight(nowhere)).doctor({"cluster": cluster.id})
+        answer = replace(inspection, looks=Ec2(nowhere)).doctor({"cluster": cluster.id})
         assert answer["sentence"] == "EC2 does not answer: EndpointConnectionError"
 
     def test_no_call_begins_that_could_outlast_the_function(

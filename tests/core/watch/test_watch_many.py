@@ -56,7 +56,7 @@ class Ec2:
     def __init__(self, code: str = "UnauthorizedOperation") -> None:
         self.code, self.asked = code, 0
 
-    def refusal(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+    def dry_run(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
         self.asked += 1
         return self.code
 
@@ -71,12 +71,12 @@ def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     snapshot = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
     case = Case(snapshot, snapshot.addresses["eip"], policy, now)
-    refusing = Rehearsals(Ec2())
+    refusing = Rehearsals(cast("Any", Ec2()))
     refusals, asked_ms = refusing.refusals(case, None)
     assert (list(refusals), asked_ms) == ([watched.cluster.instance("n2")], now)
     assert refusing.left == PER_MINUTE - 1
     before = Ec2Word(now, (), refusals, now - 60_000)
-    throttled = Rehearsals(Ec2("RequestLimitExceeded"))
+    throttled = Rehearsals(cast("Any", Ec2("RequestLimitExceeded")))
     for _ in range(2):
         assert throttled.refusals(case, before) == (refusals, now - 60_000)
     assert throttled.ec2.asked == 1  # type: ignore[attr-defined]

@@ -9,8 +9,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.aws import ec2_inventory
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
+from eip_arbiter.aws import ec2
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Node, Phase
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.ports import MoveFailedError
@@ -72,7 +72,7 @@ class TestANode:
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         before = watched.cluster.snapshot.nodes
-        monkeypatch.setattr(Ec2Preflight, "instances", lambda _self: {})
+        monkeypatch.setattr(Ec2, "instances", lambda _self: {})
         watched.look(1)
         assert watched.cluster.snapshot.nodes == before
         assert watched.local.calls.made.count("DescribeInstances") == len(before)
@@ -146,7 +146,7 @@ class TestANode:
     def test_that_could_not_be_asked_about_by_its_id_stays(
         self, aws: EmbeddedAws, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(Ec2Preflight, "instances", lambda _self: {})
+        monkeypatch.setattr(Ec2, "instances", lambda _self: {})
         aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
         watched.calm()
         watched.look(1)
@@ -178,7 +178,7 @@ class TestAnAddress:
     ) -> None:
         watched.look(1)
         tag(ec2, self.allocation(watched), CLUSTER_TAG, "another")
-        everything = Ec2Preflight(watched.local.ec2).surveyed()
+        everything = Ec2(watched.local.ec2).surveyed()
         monkeypatch.setattr(watched.watch.preflight, "surveyed", lambda: everything)
         watched.look(1)
         assert watched.cluster.snapshot.addresses == {}
@@ -252,10 +252,10 @@ def calls_dry(cluster: Cluster, since: float) -> int:
 def test_instances_are_read_page_by_page(
     watched: Watched, new_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ec2_inventory, "INSTANCES_PER_PAGE", 5)
+    monkeypatch.setattr(ec2, "INSTANCES_PER_PAGE", 5)
     others = [new_cluster() for _ in range(3)]
     watched.local.forget()
-    found = Ec2Preflight(watched.local.ec2).instances()
+    found = Ec2(watched.local.ec2).instances()
     assert watched.local.calls.made.count("DescribeInstances") > 1
     for cluster in (watched.cluster, *others):
         for name in ("n1", "n2"):

@@ -10,7 +10,7 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate.announcing import Announcement
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.looks import Seen, WatchReader
 from eip_arbiter.ports import Surveyed
@@ -35,15 +35,16 @@ class Heard:
         return [announcement.kind for announcement in self.said]
 
 
-class OnlyOne(Ec2Preflight):
+class OnlyOne(Ec2):
     """EC2 as it would be if there were no other cluster."""
 
     def __init__(self, client: Any, cluster_id: str, kinds: Kinds | None = None) -> None:
-        super().__init__(client, kinds)
+        super().__init__(client)
+        self._kinds = (kinds or self)._kinds  # noqa: SLF001 - of its own base class
         self._cluster_id = cluster_id
 
-    def surveyed(self) -> Surveyed:
-        found = super().surveyed()
+    def surveyed(self, cluster_id: str | None = None) -> Surveyed:
+        found = super().surveyed(cluster_id)
         mine = {c: tagged for c, tagged in found.clusters.items() if c == self._cluster_id}
         return replace(found, clusters=mine)
 

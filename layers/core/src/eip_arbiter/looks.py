@@ -9,6 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from eip_arbiter.decision.snapshot import Node
+from eip_arbiter.ports import Surveyed
+
 
 @dataclass(frozen=True, slots=True)
 class Unready:
@@ -86,4 +89,28 @@ class WatchReader(Protocol):
 
     def outside(self) -> Mapping[str, Outside]:
         """By public IP, what was seen from outside; nothing where nobody looks from there."""
+        ...
+
+
+class Preflight(Protocol):
+    """What EC2 says without changing anything; all raise `MoveFailedError` without an answer."""
+
+    def surveyed(self) -> Surveyed:
+        """All tagged addresses and where they are."""
+        ...
+
+    def instances(self) -> Mapping[str, tuple[str, Node]]:
+        """The cluster and the facts of all tagged instances, by instance id."""
+        ...
+
+    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+        """Why EC2 would refuse to associate the address there, or None."""
+        ...
+
+    def calls(self, allocation_id: str) -> int:
+        """How many calls of EC2 that takes."""
+        ...
+
+    def reached(self, cluster_id: str) -> Mapping[str, bool]:
+        """Who reaches the addresses by routes, in sentences, each with whether that is fine."""
         ...

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 from eip_arbiter.arbitrate.announcing import Silent
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.aws.ec2_inventory import Ec2Inventory
-from eip_arbiter.aws.ec2_kinds import kinds_of
+from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.eventbridge_announcer import EventBridgeAnnouncer
 from eip_arbiter.ports import Telemetry
 from eip_arbiter.settings import read_settings
@@ -34,17 +33,17 @@ def assemble(
 ) -> Arbiter:
     """The arbiter that a function's environment describes; without `events` it announces nothing.
 
-    `for_routes` as in `kinds_of`.
+    `for_routes` as in `ec2_of`.
 
     Raises:
         SettingsError: with every problem of the environment in one message.
     """
     settings = read_settings(environment)
-    addresses = kinds_of(settings, ec2, for_routes)
+    of_stack = ec2_of(settings, ec2, for_routes)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
-        floating_ips=addresses,
-        inventory=Ec2Inventory(ec2, addresses),
+        floating_ips=of_stack,
+        inventory=of_stack,
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,

@@ -10,8 +10,7 @@ from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_history import DynamoDbHistory
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
-from eip_arbiter.aws.ec2_kinds import kinds_of
+from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import read_settings
 
@@ -19,20 +18,13 @@ if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
     from mypy_boto3_ec2 import EC2Client
 
-    from eip_arbiter.aws.route_clients import MakeEc2
-
 
 def assemble_inspection(
-    environment: Mapping[str, str],
-    arbiter: Arbiter,
-    *,
-    dynamodb: DynamoDBClient,
-    ec2: EC2Client,
-    for_routes: MakeEc2 | None = None,
+    environment: Mapping[str, str], arbiter: Arbiter, *, dynamodb: DynamoDBClient, ec2: EC2Client
 ) -> Inspection:
     """The verbs that only look, beside the arbiter that `assemble` made of the same environment.
 
-    `ec2` has the short time-outs of `aws.clients.EC2_LOOK_CONFIG`; `for_routes` as in `kinds_of`.
+    `ec2` has the short time-outs of `aws.clients.EC2_LOOK_CONFIG`.
     """
     settings = read_settings(environment)
     table_name = settings.table_name
@@ -41,6 +33,6 @@ def assemble_inspection(
         history=DynamoDbHistory(dynamodb, table_name),
         memory=DynamoDbMemory(dynamodb, table_name),
         fleet=DynamoDbFleet(dynamodb, table_name),
-        looks=Ec2Preflight(ec2, kinds_of(settings, ec2, for_routes, EC2_LOOK_CONFIG)),
+        looks=ec2_of(settings, ec2, config=EC2_LOOK_CONFIG),
         region=ec2.meta.region_name,
     )

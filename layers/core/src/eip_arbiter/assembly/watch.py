@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, cast
 from eip_arbiter.assembly.arbiter import assemble
 from eip_arbiter.aws.clients import EC2_WATCH_CONFIG
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
-from eip_arbiter.aws.ec2_kinds import kinds_of
+from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.read_ahead import ReadAhead
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.settings import read_settings
@@ -41,7 +40,7 @@ def assemble_watch(
     reader = cast("DynamoDBClient", ahead)
     return Watch(
         arbiter=assemble(environment, dynamodb=reader, ec2=ec2, events=events, telemetry=telemetry),
-        preflight=Ec2Preflight(looks, kinds_of(settings, looks, config=EC2_WATCH_CONFIG)),
+        preflight=ec2_of(settings, looks, config=EC2_WATCH_CONFIG),
         memory=DynamoDbMemory(reader, table_name),
         gauges=telemetry.gauges,
         read_ahead=ahead.fetch,

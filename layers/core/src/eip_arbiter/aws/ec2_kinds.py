@@ -2,24 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG
-from eip_arbiter.aws.ec2_address import Ec2Addresses
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_CHANGED, MoveFailedError, Surveyed, Tagged
-from eip_arbiter.settings import Settings
-
-if TYPE_CHECKING:
-    from botocore.config import Config
-    from mypy_boto3_ec2 import EC2Client
-
-    from eip_arbiter.aws.route_clients import MakeEc2
-    from eip_arbiter.ports import Association
+from eip_arbiter.ports import NOT_CHANGED, Association, MoveFailedError, Surveyed, Tagged
 
 
 class Kind(FloatingIps, Protocol):
-    """One kind: the calls that move it, and those that only look."""
+    """One kind: the calls that move it, and those that only look.
+
+    Each call raises `MoveFailedError` if EC2 refuses it or does not answer in time.
+    """
 
     name: str
     """As `decision.snapshot.Address.kind` has it."""
@@ -41,19 +34,11 @@ class Kind(FloatingIps, Protocol):
         ...
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
-        """By cluster, the addresses that are tagged for it; of one cluster if it is named.
-
-        Raises:
-            MoveFailedError: EC2 refused or did not answer in time.
-        """
+        """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
         ...
 
     def reached(self, cluster_id: str) -> dict[str, bool]:
-        """Who reaches the cluster's addresses, in sentences, each with whether that is fine.
-
-        Raises:
-            MoveFailedError: EC2 refused or did not answer in time.
-        """
+        """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
         ...
 
 
@@ -131,24 +116,3 @@ class Kinds:
                 return kind
         text = f"{any_id} is an overlay address, and OverlayAddresses of this stack is not yes"
         raise MoveFailedError(NOT_CHANGED, text, refused=True)
-
-
-def kinds_of(
-    settings: Settings,
-    ec2: EC2Client,
-    for_routes: MakeEc2 | None = None,
-    config: Config = EC2_CONFIG,
-) -> Kinds:
-    """The kinds that a stack moves: Elastic IPs, and routes where it may change them.
-
-    `for_routes` makes the clients for routes, by the settings where it is not given. `config` is
-    that of `ec2`.
-    """
-    if not settings.moves_routes:
-        return Kinds(Ec2Addresses(ec2))
-    # Few stacks need them, and what a function imports delays its start.
-    from eip_arbiter.aws.ec2_routes import Ec2Routes  # noqa: PLC0415
-    from eip_arbiter.aws.route_clients import as_role  # noqa: PLC0415
-
-    make = for_routes or as_role(settings.routes_role)
-    return Kinds(Ec2Addresses(ec2), Ec2Routes(make(config), make(EC2_GLANCE_CONFIG)))

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Protocol
 
 from eip_contract.report import ReportRejected
 
@@ -24,6 +23,7 @@ from eip_arbiter.fleet.checks import (
     of_node,
     of_split_brain,
 )
+from eip_arbiter.looks import Preflight
 from eip_arbiter.operate.pausing import paused
 from eip_arbiter.ports import Association, MoveFailedError, Surveyed, Tagged
 from eip_arbiter.watch.drifting import drift, elsewhere
@@ -33,22 +33,6 @@ ASKING_MS = 4_000
 still there before the function's time is over."""
 
 
-class Looks(Protocol):
-    """What EC2 says without changing anything; all raise `MoveFailedError` without an answer."""
-
-    def surveyed(self) -> Surveyed:
-        """All tagged addresses and where they are."""
-        ...
-
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
-        """Why EC2 would refuse to associate the address there, or None."""
-        ...
-
-    def reached(self, cluster_id: str) -> Mapping[str, bool]:
-        """Who reaches the addresses by routes, in sentences, each with whether that is fine."""
-        ...
-
-
 @dataclass
 class Asking:
     """The questions to EC2 of one visit: the first that is not answered is the last one.
@@ -56,7 +40,7 @@ class Asking:
     `trouble` says why not all was asked; what is returned from then on says nothing.
     """
 
-    looks: Looks
+    looks: Preflight
     clock: Callable[[], int]
     until_ms: int
     trouble: str | None = None

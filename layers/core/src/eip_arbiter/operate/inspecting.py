@@ -19,9 +19,9 @@ from eip_arbiter.decision.outcome import Decision, Grant
 from eip_arbiter.decision.snapshot import Address, Node, Snapshot
 from eip_arbiter.fleet.checks import Check
 from eip_arbiter.fleet.survey import FleetReader
-from eip_arbiter.looks import WatchReader
+from eip_arbiter.looks import Preflight, WatchReader
 from eip_arbiter.operate.by_hand import break_glass
-from eip_arbiter.operate.checkup import ASKING_MS, Asking, Looks, checks
+from eip_arbiter.operate.checkup import ASKING_MS, Asking, checks
 from eip_arbiter.operate.listing import list_clusters
 from eip_arbiter.operate.operations import status
 from eip_arbiter.operate.requests import Request, known_cluster, known_node
@@ -38,7 +38,7 @@ class Inspection:
     history: History
     memory: WatchReader
     fleet: FleetReader
-    looks: Looks
+    looks: Preflight
     region: str = ""
 
     def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:

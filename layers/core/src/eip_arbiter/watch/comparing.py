@@ -5,25 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Protocol
 
 from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision.snapshot import Node, Snapshot
+from eip_arbiter.looks import Preflight
 from eip_arbiter.ports import MoveFailedError, Surveyed, Telemetry
-
-
-class Survey(Protocol):
-    """What EC2 has tagged, of all clusters; both raise `MoveFailedError` without an answer."""
-
-    def surveyed(self) -> Surveyed:
-        """All tagged addresses."""
-        ...
-
-    def instances(self) -> Mapping[str, tuple[str, Node]]:
-        """The cluster and the facts of all tagged instances, by instance id."""
-        ...
 
 
 @dataclass(frozen=True)
@@ -55,7 +43,7 @@ def _what(allocation_id: str) -> str:
     return allocation_id.partition("=")[0]
 
 
-def read_tags(survey: Survey, telemetry: Telemetry) -> Tags:
+def read_tags(survey: Preflight, telemetry: Telemetry) -> Tags:
     """What the tags say now. Without the instances the rest of a run goes on.
 
     Raises:

@@ -9,34 +9,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Protocol
 
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
-from eip_arbiter.looks import Ec2Word
-from eip_arbiter.ports import THROTTLED
+from eip_arbiter.looks import Ec2Word, Preflight
+from eip_arbiter.ports import THROTTLED, MoveFailedError
 
 PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""
-
-
-class Rehearser(Protocol):
-    """What EC2 says without changing anything."""
-
-    def refusal(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
-        """Why EC2 would refuse to associate the address there, or None."""
-        ...
-
-    def calls(self, allocation_id: str) -> int:
-        """How many calls of EC2 that takes."""
-        ...
 
 
 @dataclass
 class Rehearsals:
     """Those of one minute. While an address is being moved, or EC2 throttles, there are none."""
 
-    ec2: Rehearser
+    ec2: Preflight
     left: int = PER_MINUTE
 
     def refusals(self, case: Case, before: Ec2Word | None) -> tuple[Mapping[str, str], int]:
@@ -53,7 +40,10 @@ class Rehearsals:
         found = {node: why for node, why in known[0].items() if node not in asked}
         for node in fit:
             private_ip = node.private_ip(address.private_ip_index)
-            refusal = self.ec2.refusal(address.allocation_id, node.interface_id, private_ip)
+            try:
+                refusal = self.ec2.dry_run(address.allocation_id, node.interface_id, private_ip)
+            except MoveFailedError as unanswered:
+                refusal = unanswered.code
             self.left -= calls
             if refusal in THROTTLED:
                 self.left = 0

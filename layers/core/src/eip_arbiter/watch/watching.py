@@ -16,13 +16,13 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
-from eip_arbiter.looks import Ec2Word, Outside, Seen, Unready, WatchReader
+from eip_arbiter.looks import Ec2Word, Outside, Preflight, Seen, Unready, WatchReader
 from eip_arbiter.ports import Association
-from eip_arbiter.watch.comparing import Survey, as_tagged, read_tags
+from eip_arbiter.watch.comparing import as_tagged, read_tags
 from eip_arbiter.watch.drifting import drift, put_in_place
 from eip_arbiter.watch.levels import Levels, holder_is_silent, levels
 from eip_arbiter.watch.reaching import tell_answers
-from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, Rehearser
+from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
 
 CLUSTERS_PER_READ, RUN_MS = 50, 40_000
 """So many clusters are read at once, and so much of the function's time is for all of them."""
@@ -45,10 +45,6 @@ class WatchMemory(WatchReader, Protocol):
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
         """Remembers what a look found."""
         ...
-
-
-class Preflight(Survey, Rehearser, Protocol):
-    """What EC2 says without changing anything."""
 
 
 def _read_one_by_one(_cluster_ids: Sequence[str]) -> None:

@@ -1,0 +1,93 @@
+"""EC2 as the rooms see it: its instances, and its addresses of every kind."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG
+from eip_arbiter.aws.ec2_address import Ec2Addresses
+from eip_arbiter.aws.ec2_calls import failed, once
+from eip_arbiter.aws.ec2_instances import node_of
+from eip_arbiter.aws.ec2_kinds import Kind, Kinds
+from eip_arbiter.aws.tags import TAG_CLUSTER
+from eip_arbiter.decision.snapshot import Address, Node
+from eip_arbiter.ports import MoveFailedError, Tagged
+from eip_arbiter.settings import Settings
+
+if TYPE_CHECKING:
+    from botocore.config import Config
+    from mypy_boto3_ec2 import EC2Client
+
+    from eip_arbiter.aws.route_clients import MakeEc2
+
+INSTANCES_PER_PAGE = 1000
+
+
+class Ec2(Kinds):
+    """Implements `FloatingIps`, `Inventory` and `Preflight`, for Elastic IPs and `further` kinds.
+
+    No question is asked twice, since a later report or check asks it again.
+    """
+
+    def __init__(self, client: EC2Client, *further: Kind) -> None:
+        super().__init__(Ec2Addresses(client), *further)
+        self._client = client
+
+    def node(self, instance_id: str) -> tuple[str, Node] | None:
+        """One DescribeInstances."""
+        try:
+            answer = once(self._client.describe_instances, InstanceIds=[instance_id])
+        except MoveFailedError as error:
+            if error.code.startswith("InvalidInstanceID"):
+                return None
+            raise
+        return node_of(answer["Reservations"][0]["Instances"][0])
+
+    def addresses(self, cluster_id: str) -> tuple[Address, ...]:
+        """One call for each kind."""
+        found = self.surveyed(cluster_id)
+        if not found.clusters and found.untold:
+            text = "; ".join(found.untold.values())
+            raise MoveFailedError("NotAllTold", text)
+        return found.clusters.get(cluster_id, Tagged()).addresses
+
+    def instances(self) -> dict[str, tuple[str, Node]]:
+        """One DescribeInstances for all clusters of the region, and more if there are many."""
+        pages = self._client.get_paginator("describe_instances").paginate(
+            Filters=[{"Name": "tag-key", "Values": [TAG_CLUSTER]}],
+            PaginationConfig={"PageSize": INSTANCES_PER_PAGE},
+        )
+        try:
+            described = [
+                instance
+                for page in pages
+                for reservation in page["Reservations"]
+                for instance in reservation["Instances"]
+            ]
+        except (ClientError, BotoCoreError) as error:
+            raise failed(error) from error
+        found = {instance["InstanceId"]: node_of(instance) for instance in described}
+        return {instance_id: node for instance_id, node in found.items() if node}
+
+
+def ec2_of(
+    settings: Settings,
+    ec2: EC2Client,
+    for_routes: MakeEc2 | None = None,
+    config: Config = EC2_CONFIG,
+) -> Ec2:
+    """EC2 with the kinds that a stack moves: Elastic IPs, and routes where it may change them.
+
+    `for_routes` makes the clients for routes, by the settings where it is not given. `config` is
+    that of `ec2`.
+    """
+    if not settings.moves_routes:
+        return Ec2(ec2)
+    # Few stacks need them, and what a function imports delays its start.
+    from eip_arbiter.aws.ec2_routes import Ec2Routes  # noqa: PLC0415
+    from eip_arbiter.aws.route_clients import as_role  # noqa: PLC0415
+
+    make = for_routes or as_role(settings.routes_role)
+    return Ec2(ec2, Ec2Routes(make(config), make(EC2_GLANCE_CONFIG)))
