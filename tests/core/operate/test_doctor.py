@@ -15,7 +15,7 @@ from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Order
 from eip_arbiter.operate.checkup import ASKING_MS
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.settings import EC2_LOOK_CALL_MS
+from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_LOOK_READ_SECONDS
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -285,7 +285,8 @@ class TestWithoutEc2:
     def test_no_call_begins_that_could_outlast_the_function(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
-        assert local.arbiter.policy.function_timeout_ms - 1_000 > ASKING_MS + EC2_LOOK_CALL_MS
+        call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
+        assert local.arbiter.policy.function_timeout_ms - 1_000 > ASKING_MS + call_ms
         self.well(cluster)
         times = iter((0, 0, ASKING_MS, ASKING_MS + 1))
 

@@ -135,7 +135,7 @@ def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
     aws.faults.set("error", service="dynamodb")
     answer = listed(settled)
     assert answer["outcome"] == "refused"
-    assert answer["sentence"].startswith("the clusters cannot be read: DynamoDB did not answer")
+    assert answer["sentence"].startswith("the table cannot be read: DynamoDB did not answer")
 
 
 def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) -> None:

@@ -29,8 +29,6 @@ EC2_GLANCE_SECONDS = 0.5
 """For connecting, and for the answer, of the look before routes are changed. With it, a move takes
 as long as an Elastic IP's at the most, whose call may be made again."""
 EC2_LOOK_READ_SECONDS = 2
-EC2_LOOK_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
-"""The longest that one EC2 call of `doctor` can take, which is not retried."""
 
 _SECONDS = {
     "DRIFT_SECONDS": "drift_ms",

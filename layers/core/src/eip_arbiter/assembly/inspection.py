@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
-from eip_arbiter.aws.dynamodb_history import DynamoDbHistory
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import read_settings
@@ -27,12 +25,12 @@ def assemble_inspection(
     `ec2` has the short time-outs of `aws.clients.EC2_LOOK_CONFIG`.
     """
     settings = read_settings(environment)
-    table_name = settings.table_name
+    table = DynamoDbFleet(dynamodb, settings.table_name)
     return Inspection(
         arbiter=arbiter,
-        history=DynamoDbHistory(dynamodb, table_name),
-        memory=DynamoDbMemory(dynamodb, table_name),
-        fleet=DynamoDbFleet(dynamodb, table_name),
+        history=table,
+        memory=table,
+        fleet=table,
         looks=ec2_of(settings, ec2, config=EC2_LOOK_CONFIG),
         region=ec2.meta.region_name,
     )

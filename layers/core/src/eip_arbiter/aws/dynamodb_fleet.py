@@ -3,34 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Any
 
 from eip_contract import state_item as key
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.dynamodb_history import DynamoDbHistory
 from eip_arbiter.aws.dynamodb_watch import WATCH_SORT_KEY, DynamoDbMemory, to_seen
 from eip_arbiter.aws.read_ahead import CLUSTERS_PER_READ, Batch, read_batch
 from eip_arbiter.aws.state_table import answered, plain
 from eip_arbiter.fleet.survey import Read
-from eip_arbiter.looks import Outside
 from eip_arbiter.ports import HistoryLine
 
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
 
-
-class DynamoDbFleet:
-    """Implements all that the dashboard reads; each method may raise `StoreUnansweredError`."""
-
-    def __init__(self, client: DynamoDBClient, table_name: str) -> None:
-        self._client = client
-        self._table = table_name
-
-    def clusters(self) -> frozenset[str]:
-        """One GetItem, and one more for each 4,000 clusters."""
-        with answered():
-            return DynamoDbMemory(self._client, self._table).clusters()
+class DynamoDbFleet(DynamoDbMemory):
+    """All that operators and the dashboard read; each method may raise `StoreUnansweredError`."""
 
     def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
         """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
@@ -41,14 +27,28 @@ class DynamoDbFleet:
                 yield _read(cluster_id, batch)
 
     def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
-        """One Query."""
+        """One Query; its cost grows with `limit` alone."""
         with answered():
-            return DynamoDbHistory(self._client, self._table).newest(cluster_id, limit)
+            answer = self._client.query(
+                TableName=self._table,
+                KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
+                ExpressionAttributeValues={
+                    ":pk": {"S": key.cluster_partition_key(cluster_id)},
+                    ":history": {"S": "history#"},
+                },
+                ScanIndexForward=False,
+                Limit=limit,
+            )
+        return tuple(_line(plain(item)) for item in answer["Items"])
 
-    def outside(self) -> Mapping[str, Outside]:
-        """One GetItem."""
-        with answered():
-            return DynamoDbMemory(self._client, self._table).outside()
+
+def _line(item: Mapping[str, Any]) -> HistoryLine:
+    """As the store's `append_history` wrote it."""
+    _, at_ms, version, resource, term, kind = item["sk"].split("#")
+    rule, _, sentence = item["sentence"].partition(": ")
+    return HistoryLine(
+        int(at_ms), resource, int(term), kind, rule, sentence, int(version), item["evidence"]
+    )
 
 
 def _read(cluster_id: str, batch: Batch) -> Read:

@@ -6,37 +6,29 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from eip_contract import state_item as key
 
+from eip_arbiter.aws.state_table import StateTable
 from eip_arbiter.looks import Ec2Word, Outside, Seen, Unready
 
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
-
 WATCH_SORT_KEY = "watch"
-_CLUSTERS = {"pk": "watch", "sk": "clusters"}
 IDS_PER_ITEM = 4_000
 """An id has 64 characters at the most, and an item 400 KB."""
 PROBED_MS = 180_000
 """The probe looks at all of its targets once a minute."""
-_OUTSIDE = {"pk": "outside", "sk": "words"}
 
 
-class DynamoDbMemory:
+class DynamoDbMemory(StateTable):
     """Implements `watching.WatchMemory`. Only the watch writes here, so no write is conditional."""
-
-    def __init__(self, client: DynamoDBClient, table_name: str) -> None:
-        self._client = client
-        self._table = table_name
 
     def clusters(self) -> frozenset[str]:
         """One GetItem, and one more for each `IDS_PER_ITEM` ids."""
-        head = self._get(_CLUSTERS)
+        head = self._get("watch", "clusters")
         ids = list(head.get("ids", ()))
         for number in range(1, head.get("items", 1)):
-            ids += self._get(_further(number)).get("ids", ())
+            ids += self._get("watch", f"clusters-{number}").get("ids", ())
         return frozenset(ids)
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
@@ -44,13 +36,13 @@ class DynamoDbMemory:
         ids = sorted(cluster_ids)
         parts = [ids[at : at + IDS_PER_ITEM] for at in range(0, len(ids), IDS_PER_ITEM)] or [[]]
         for number, part in list(enumerate(parts))[1:]:
-            self._put({**_further(number), "ids": part})
+            self._put({"pk": "watch", "sk": f"clusters-{number}", "ids": part})
         # The first one last: it says how many there are.
-        self._put({**_CLUSTERS, "ids": parts[0], "items": len(parts)})
+        self._put({"pk": "watch", "sk": "clusters", "ids": parts[0], "items": len(parts)})
 
     def seen(self, cluster_id: str) -> Seen:
         """One GetItem."""
-        return to_seen(self._get(_key(cluster_id)))
+        return to_seen(self._get(key.cluster_partition_key(cluster_id), WATCH_SORT_KEY))
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
         """One PutItem; made when something began or ended, and while EC2 speaks against it."""
@@ -64,7 +56,7 @@ class DynamoDbMemory:
         }
         silent, answered = dict(seen.silent_since_ms), dict(seen.answered)
         found = {"silent": silent, "unready": unready, "ec2": ec2, "answered": answered}
-        self._put({**_key(cluster_id), **found})
+        self._put({"pk": key.cluster_partition_key(cluster_id), "sk": WATCH_SORT_KEY, **found})
 
     def outside(self) -> Mapping[str, Outside]:
         """One GetItem. Of several ports of an address, one that does not answer speaks for all.
@@ -73,7 +65,7 @@ class DynamoDbMemory:
         be read is as if nobody had looked: neither the watch nor the page may fail by it.
         """
         try:
-            item = self._get(_OUTSIDE)
+            item = self._get("outside", "words")
         except ValueError:
             return {}
         ports: dict[str, list[Outside]] = {}
@@ -87,18 +79,6 @@ class DynamoDbMemory:
             asked = [word for word in words if newest - word.at_ms < PROBED_MS]
             found[public_ip] = max(asked, key=lambda word: bool(word.why))
         return found
-
-    def _get(self, item_key: dict[str, str]) -> dict[str, Any]:
-        answer = self._client.get_item(
-            TableName=self._table,
-            Key={name: {"S": value} for name, value in item_key.items()},
-            ConsistentRead=True,
-        )
-        return {name: key.from_attribute(value) for name, value in answer.get("Item", {}).items()}
-
-    def _put(self, item: dict[str, Any]) -> None:
-        attributes = {name: key.to_attribute(value) for name, value in item.items()}
-        self._client.put_item(TableName=self._table, Item=attributes)
 
 
 def to_seen(item: Mapping[str, Any]) -> Seen:
@@ -117,10 +97,6 @@ def to_seen(item: Mapping[str, Any]) -> Seen:
     )
 
 
-def _further(number: int) -> dict[str, str]:
-    return {"pk": "watch", "sk": f"clusters-{number}"}
-
-
 def _word(item: dict[str, Any], target: str) -> Outside | None:
     """What the item says of a target, None if that is not what the probe writes."""
     why = item.get(f"{target} why", "")
@@ -131,7 +107,3 @@ def _word(item: dict[str, Any], target: str) -> Outside | None:
     if not isinstance(why, str) or not all(isinstance(each, int) for each in times):
         return None
     return Outside(at_ms, since_ms, why, failed_ms)
-
-
-def _key(cluster_id: str) -> dict[str, str]:
-    return {"pk": key.cluster_partition_key(cluster_id), "sk": WATCH_SORT_KEY}

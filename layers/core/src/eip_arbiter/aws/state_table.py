@@ -7,7 +7,7 @@ fails against its own first sending, so each write says what its own work looks 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
@@ -43,7 +43,7 @@ class Refused:
 
 
 class StateTable:
-    """The table's calls, for the store; each raises `StoreUnansweredError`."""
+    """The table's calls; each raises `StoreUnansweredError`."""
 
     def __init__(self, client: DynamoDBClient, table_name: str) -> None:
         self._client = client
@@ -59,26 +59,22 @@ class StateTable:
 
     def _put_new(self, item: Item) -> None:
         """Writes an item unless there is one; the one that is there stays."""
-        try:
+        with answered(), suppress(self._client.exceptions.ConditionalCheckFailedException):
             self._client.put_item(
                 TableName=self._table,
                 Item=_attributes(item),
                 ConditionExpression="attribute_not_exists(pk)",
             )
-        except self._client.exceptions.ConditionalCheckFailedException:
-            return
-        except (ClientError, BotoCoreError) as error:
-            raise _unanswered(error) from error
 
-    def _get(self, partition: str, sort: str) -> dict[str, Any] | None:
+    def _get(self, partition: str, sort: str) -> dict[str, Any]:
+        """An item; empty if there is none."""
         with answered():
             answer = self._client.get_item(
                 TableName=self._table,
                 Key={"pk": {"S": partition}, "sk": {"S": sort}},
                 ConsistentRead=True,
             )
-        item = answer.get("Item")
-        return plain(item) if item else None
+        return plain(answer.get("Item", {}))
 
     def _update(
         self,

@@ -11,8 +11,7 @@ from eip_arbiter.fleet.addresses import AddressState
 from eip_arbiter.fleet.clusters import ClusterState
 from eip_arbiter.fleet.survey import FleetReader, survey
 from eip_arbiter.operate.operations import order_status
-from eip_arbiter.operate.requests import RefusedError, Request
-from eip_arbiter.ports import StoreUnansweredError
+from eip_arbiter.operate.requests import Request
 
 USUAL_CLUSTERS, MOST_CLUSTERS = 100, 10_000
 
@@ -24,10 +23,7 @@ def list_clusters(
     fields = Request("list", payload)
     limit = fields.whole("limit", 1, MOST_CLUSTERS, USUAL_CLUSTERS)
     fields.complete()
-    try:
-        fleet = survey(reader, arbiter.policy, arbiter.clock)
-    except StoreUnansweredError as error:
-        raise RefusedError(f"the clusters cannot be read: {error}") from error
+    fleet = survey(reader, arbiter.policy, arbiter.clock)
     return {
         "outcome": "ok",
         "clusters": [_cluster(cluster) for cluster in fleet.clusters[:limit]],

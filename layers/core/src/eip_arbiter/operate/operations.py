@@ -75,7 +75,8 @@ def operate(
     try:
         return _in_spite_of_others(verbs[verb], payload)
     except StoreUnansweredError as error:
-        # A read is refused before: what is left is the write of a verb that changes something.
+        if verb in ("list", "status", "history", "plan"):
+            raise RefusedError(f"the table cannot be read: {error}") from error
         sentence = f"{verb} may or may not have been done ({error}); `status` and `history` tell"
         arbiter.telemetry.failed(sentence)
         return {"outcome": "unknown", "sentence": sentence}
