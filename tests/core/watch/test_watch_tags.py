@@ -9,7 +9,6 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.aws import ec2
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Node, Phase
 from eip_arbiter.operate.inspecting import Inspection
@@ -252,7 +251,7 @@ def calls_dry(cluster: Cluster, since: float) -> int:
 def test_instances_are_read_page_by_page(
     watched: Watched, new_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ec2, "INSTANCES_PER_PAGE", 5)
+    monkeypatch.setattr("eip_arbiter.aws.ec2.INSTANCES_PER_PAGE", 5)
     others = [new_cluster() for _ in range(3)]
     watched.local.forget()
     found = Ec2(watched.local.ec2).instances()
