@@ -38,6 +38,7 @@ class DynamoDbFleet(DynamoDbMemory):
                 },
                 ScanIndexForward=False,
                 Limit=limit,
+                ConsistentRead=True,  # an order's end is looked for right after it was written
             )
         return tuple(_line(plain(item)) for item in answer["Items"])
 
