@@ -82,9 +82,8 @@ def test_no_request_raises_or_changes_more_than_its_own_cluster(payloads: list[A
         assert answer["outcome"], payload
         assert answer["sentence"], payload
         if answer["outcome"] == "refused":
-            assert answer["reason"] == answer["sentence"]
-            assert answer["reason"].isprintable(), payload
-            assert len(answer["reason"]) <= LONGEST_REASON, payload
+            assert answer["sentence"].isprintable(), payload
+            assert len(answer["sentence"]) <= LONGEST_REASON, payload
             assert after == before, payload
             assert len(region.ec2.asked) == asked
         elif payload["verb"] in ("failover", "switchover"):
