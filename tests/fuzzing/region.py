@@ -106,6 +106,12 @@ class FakeEc2:
     def outside(self) -> dict[str, Outside]:
         return {}
 
+    def calls(self, _allocation_id: str) -> int:
+        return 1
+
+    def instances(self) -> dict[str, tuple[str, Node]]:
+        return {}
+
     def reached(self, _cluster_id: str) -> dict[str, bool]:
         return {"the whole Internet reaches it": True}
 
