@@ -42,6 +42,7 @@ MOST_CALLS = 6
 STALE_READS = 0.05
 RETRY_SECONDS = (30.0, 59.0)
 WATCH_SECONDS, WATCH_FUNCTION_SECONDS = 60.0, 55.0
+OPERATE_SECONDS = 25.0
 """When Lambda tries a failed asynchronous invocation again, while the event is young enough."""
 
 
@@ -242,7 +243,9 @@ class Region:
             is_state = isinstance(answer, Snapshot)
             self.loop.at(0.01, lambda: answered(self._as_status(answer) if is_state else None))
 
-        self.loop.at(self.rng.uniform(0.01, 0.05), lambda: self.call(handle, done))
+        self.loop.at(
+            self.rng.uniform(0.01, 0.05), lambda: self.call(handle, done, FUNCTION_SECONDS)
+        )
 
     def deliver_twin(self, report: NodeReport) -> None:
         """A report that was delivered long ago is delivered again, with its own stamp."""
@@ -297,9 +300,15 @@ class Region:
         task = self.loop.spawn(run)
         task.invocation = invocation
 
-    def call(self, handle: Callable[[], Any], answered: Callable[[Any, Invocation], None]) -> None:
+    def call(
+        self,
+        handle: Callable[[], Any],
+        answered: Callable[[Any, Invocation], None],
+        seconds: float = OPERATE_SECONDS,
+    ) -> None:
         """One synchronous invocation by an operator; an error is answered as it is."""
         invocation = self._invocation()
+        invocation.started += seconds - FUNCTION_SECONDS
 
         def run() -> None:
             try:

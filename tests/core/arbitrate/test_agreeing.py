@@ -68,13 +68,6 @@ def test_a_name_that_another_address_has_in_the_state_is_refused(
     assert refused.value.reason == "ambiguous_address"
 
 
-def test_two_entries_of_one_allocation_become_the_one_that_is_tagged() -> None:
-    legacy = state(entry("eip", 1, term=3), entry("vip", 1, term=9))
-    assert agreed(legacy, (tag("eip", 1),), NOW).addresses == {"eip": entry("eip", 1, term=3)}
-    renamed = agreed(legacy, (tag("third", 1),), NOW).addresses
-    assert renamed == {"third": entry("third", 1, term=9)}
-
-
 def test_an_address_without_a_tag_stays_and_one_of_another_cluster_leaves() -> None:
     before = state(entry("eip", 1), entry("vip", 2, 1))
     assert agreed(before, (), NOW).addresses == before.addresses
@@ -174,13 +167,6 @@ def test_one_that_lost_its_tag_keeps_its_place_while_a_node_speaks_of_its_resour
     assert len(plan.waits) == 1
     given_up = agreed(state(entry("eip", 1)), (new,), NOW)
     assert set(given_up.addresses) == {"eip", "vip"}
-
-
-def test_who_goes_first_is_the_tags_word() -> None:
-    first = replace(tag("eip", 1), goes_first=True)
-    plan = agreed(state(entry("eip", 1)), (first,), NOW)
-    assert plan.addresses == {"eip": entry("eip", 1, goes_first=True)}
-    assert kinds(plan) == ["chosen"]
 
 
 def test_whether_a_service_may_start_without_its_address_is_the_tags_word() -> None:

@@ -11,10 +11,10 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
-from eip_arbiter.aws.ec2_inventory import Ec2Preflight
+from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.operate.checkup import ASKING_MS
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.settings import EC2_LOOK_CALL_MS
+from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_LOOK_READ_SECONDS
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -267,13 +267,14 @@ class TestWithoutEc2:
             aws_secret_access_key="nothing",
             config=EC2_LOOK_CONFIG,
         )
-        answer = replace(inspection, looks=Ec2Preflight(nowhere)).doctor({"cluster": cluster.id})
+        answer = replace(inspection, looks=Ec2(nowhere)).doctor({"cluster": cluster.id})
         assert answer["sentence"] == "EC2 does not answer: EndpointConnectionError"
 
     def test_no_call_begins_that_could_outlast_the_function(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
-        assert local.arbiter.policy.function_timeout_ms - 1_000 > ASKING_MS + EC2_LOOK_CALL_MS
+        call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
+        assert local.arbiter.policy.function_timeout_ms - 1_000 > ASKING_MS + call_ms
         self.well(cluster)
         times = iter((0, 0, ASKING_MS, ASKING_MS + 1))
 

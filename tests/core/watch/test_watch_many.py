@@ -39,16 +39,14 @@ def test_each_cluster_has_its_dry_runs_in_turn_and_after_all_the_others() -> Non
 
 
 @pytest.mark.parametrize(
-    ("lasts_ms", "waits_ms", "holds_back"),
-    [(1_000, 0, True), (STUCK_MS, 0, False), (STUCK_MS, 5_000, True)],
-    ids=["now", "stuck", "its turn is ahead"],
+    ("lasts_ms", "throttled", "holds_back"),
+    [(1_000, False, True), (STUCK_MS, False, False), (STUCK_MS, True, True)],
+    ids=["now", "stuck", "throttled"],
 )
 def test_a_move_has_ec2s_tokens_for_itself_unless_it_is_stuck(
-    lasts_ms: int, waits_ms: int, *, holds_back: bool
+    lasts_ms: int, *, throttled: bool, holds_back: bool
 ) -> None:
-    moving = address(
-        phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, turn_ms=NOW + waits_ms if waits_ms else 0
-    )
+    moving = address(phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, throttled=throttled)
     assert _is_moving(snapshot(at=moving), NOW) is holds_back
 
 
@@ -58,7 +56,7 @@ class Ec2:
     def __init__(self, code: str = "UnauthorizedOperation") -> None:
         self.code, self.asked = code, 0
 
-    def refusal(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+    def dry_run(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
         self.asked += 1
         return self.code
 
@@ -73,12 +71,12 @@ def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     snapshot = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
     case = Case(snapshot, snapshot.addresses["eip"], policy, now)
-    refusing = Rehearsals(Ec2())
+    refusing = Rehearsals(cast("Any", Ec2()))
     refusals, asked_ms = refusing.refusals(case, None)
     assert (list(refusals), asked_ms) == ([watched.cluster.instance("n2")], now)
     assert refusing.left == PER_MINUTE - 1
     before = Ec2Word(now, (), refusals, now - 60_000)
-    throttled = Rehearsals(Ec2("RequestLimitExceeded"))
+    throttled = Rehearsals(cast("Any", Ec2("RequestLimitExceeded")))
     for _ in range(2):
         assert throttled.refusals(case, before) == (refusals, now - 60_000)
     assert throttled.ec2.asked == 1  # type: ignore[attr-defined]

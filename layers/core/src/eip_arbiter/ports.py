@@ -154,13 +154,6 @@ class Store(Protocol):
         """Adds a line to the history; the first writing of a line stays."""
         ...
 
-    def take_turn(self, at_ms: int, step_ms: int, *, first: bool) -> int:
-        """The next free turn, not before `at_ms`, of all addresses that wait for EC2's limit.
-
-        Turns are `step_ms` apart. Who goes `first` waits for its like alone.
-        """
-        ...
-
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
         ...
@@ -270,7 +263,7 @@ def _recorded(snapshot: Snapshot, address: Address) -> Association | None:
 class HistoryLine:
     """One line of a cluster's history; `kind` is grant or note.
 
-    `version` is the state's after the step; 0 of a line that was written before lines had it.
+    `version` is the state's after the step.
     `evidence`: the reports that were known then, by instance id, as JSON.
     """
 

@@ -29,18 +29,14 @@ EC2_GLANCE_SECONDS = 0.5
 """For connecting, and for the answer, of the look before routes are changed. With it, a move takes
 as long as an Elastic IP's at the most, whose call may be made again."""
 EC2_LOOK_READ_SECONDS = 2
-EC2_LOOK_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
-"""The longest that one EC2 call of `doctor` can take, which is not retried."""
 
 _SECONDS = {
-    "ANSWER_SECONDS": "answer_ms",
-    "MOVE_SECONDS": "move_ms",
     "DRIFT_SECONDS": "drift_ms",
     "START_TIMEOUT_SECONDS": "start_timeout_ms",
     "FUNCTION_TIMEOUT_SECONDS": "function_timeout_ms",
     "FLAP_WINDOW_SECONDS": "brake_window_ms",
 }
-_NUMBERS = {"FLAP_MOVES": "brake_moves", "MOVES_PER_SECOND": "moves_per_second"}
+_NUMBERS = {"FLAP_MOVES": "brake_moves"}
 
 
 class SettingsError(RuntimeError):

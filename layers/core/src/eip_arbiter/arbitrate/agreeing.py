@@ -100,9 +100,10 @@ class _Making:
 
     def take_known(self) -> None:
         """Each tagged address of which the state knows the allocation, or the resource."""
+        known = {address.allocation_id: address for address in self.snapshot.addresses.values()}
         for tag in self.tagged:
             there = self.snapshot.addresses.get(tag.resource)
-            mine = _entry_of(tag, self.snapshot.addresses)
+            mine = known.get(tag.allocation_id)
             if mine is not None and mine.resource == tag.resource:
                 self.entries[tag.resource] = mine
             elif mine is not None:
@@ -115,7 +116,7 @@ class _Making:
                 self.new.append(tag)
 
     def take_choice(self) -> None:
-        """What people choose by a tag alone: who may start without it, and who goes first."""
+        """What people choose by a tag alone: whether the service may start without it."""
         for tag in self.tagged:
             entry = self.entries.get(tag.resource)
             if entry is not None and entry.serve_without != tag.serve_without:
@@ -123,10 +124,6 @@ class _Making:
                 sentence = f"the service of {_it(tag)} {does} from now on, by EC2's tags"
                 entry = replace(entry, serve_without=tag.serve_without)
                 self._change("chosen", entry, sentence)
-            if entry is not None and entry.goes_first != tag.goes_first:
-                goes = "goes first" if tag.goes_first else "goes after those with a priority"
-                sentence = f"{_it(tag)} {goes} where EC2's limit makes many wait, by EC2's tags"
-                self._change("chosen", replace(entry, goes_first=tag.goes_first), sentence)
 
     def reindex(self) -> None:
         """All other private addresses at once, or none: by halves, two would have one place."""
@@ -179,12 +176,6 @@ class _Making:
         self.changes.append((what, address, sentence))
 
 
-def _entry_of(tag: Address, known: Mapping[str, Address]) -> Address | None:
-    """The entry of this allocation; of several that an older version left, the tag's or newest."""
-    mine = [address for address in known.values() if address.allocation_id == tag.allocation_id]
-    return max(mine, key=lambda a: (a.resource == tag.resource, a.term), default=None)
-
-
 def _of_exchange(known: Address, tag: Address) -> str:
     if known.public_ip == tag.public_ip:
         what = tag.allocation_id.partition(":")[0]  # what follows names the address once more
@@ -206,11 +197,6 @@ def _exchanged(known: Address, tag: Address) -> Address:
         association_id=tag.association_id,
         interface_id=tag.interface_id,
     )
-
-
-def _index_differs(tag: Address, entries: Mapping[str, Address]) -> bool:
-    entry = entries.get(tag.resource)
-    return entry is not None and entry.private_ip_index != tag.private_ip_index
 
 
 def _must_wait(snapshot: Snapshot, entry: Address, tag: Address, now_ms: int) -> str | None:
