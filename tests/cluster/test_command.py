@@ -51,7 +51,6 @@ def forced(site: Site, target: str) -> dict[str, Any]:
     answer: dict[str, Any] = site.aws.invoke("Operate", order).result
     while answer["outcome"] == "accepted":
         answer = site.aws.invoke("Operate", {**order, "request_id": answer["order"]}).result
-    print(answer["sentence"])
     return answer
 
 

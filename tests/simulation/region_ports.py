@@ -145,7 +145,7 @@ class RegionPorts(Ports):
 
     def __init__(self, region: Region) -> None:
         super().__init__(region)
-        self.floating_ips = CountedEc2(region)
+        self.floating_ips: CountedEc2 = CountedEc2(region)
 
     def node(self, instance_id: str) -> tuple[str, Node] | None:
         """EC2's facts of an instance, with no cluster where it has no tag."""
