@@ -92,7 +92,7 @@ def order_carried_out(cluster: Cluster, local: Local) -> Step:
 def n2_goes_on(cluster: Cluster) -> Iterator[Timed]:
     """The claimant repeats its claim until it holds the address, then is calm."""
     yield 1, cluster.claims("n2")
-    yield 11, cluster.claims("n2")
+    yield 11, cluster.claims("n2", for_ms=12_000)
     yield 1, cluster.runs("n2")
 
 

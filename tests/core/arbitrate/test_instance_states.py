@@ -161,7 +161,7 @@ def test_a_successor_under_the_same_name_takes_over_and_its_predecessor_is_forgo
     local.hear(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
     assert local.told.of("decided") == ["registered", "forgotten"]
-    local.hear(replace(cluster.claims("n3"), node_name="n2"), after_seconds=4)
+    local.hear(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
     assert cluster.world.holder() == "n3"
     status = local.operate({"verb": "status", "cluster": cluster.id})
     assert status["addresses"][0]["holder"] == "n2"

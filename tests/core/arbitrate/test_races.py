@@ -93,7 +93,8 @@ def test_different_claimants_get_one_grant_between_them(
     since = aws.journal.now()
 
     def claim(node: str) -> Callable[[Arbiter], object]:
-        report = cluster.claims(node, for_ms=3_000)
+        # Older than the claims above, so that whichever is recorded first is the best one.
+        report = cluster.claims(node, for_ms=4_000)
         return lambda arbiter: arbiter.on_report(report, local.now_ms)
 
     told = all_at_once(local, "commit", [claim(node) for node in nodes])
