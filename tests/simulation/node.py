@@ -221,7 +221,7 @@ class Node:
     def could_run(self, resource: str) -> bool:
         """What Pacemaker's scheduler says: whether its group would run here without other nodes."""
         configuration = self.cluster.configuration
-        return all(
+        return resource in self.peer.resources and all(
             (configuration.manages(each) or self.peer.resources[each].role == "Started")
             and not configuration.forbids(each, self.name)
             and (each, self.name) not in self.peer.side.cib.failures
