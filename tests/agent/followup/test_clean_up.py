@@ -152,6 +152,19 @@ def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None
     assert not pacemaker.asked
 
 
+def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    for minute in range(1, 8):
+        now = 60.0 * minute
+        clean_up.note("eip", now)
+        for after in (1, 3):
+            clean_up.step(at(now + after, pacemaker=served))
+        assert len(pacemaker.asked) == minute
+        clean_up.step(at(now + 40, pacemaker=with_view()))
+
+
 def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
@@ -162,3 +175,14 @@ def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path)
     assert len(pacemaker.asked) == 5
     clean_up.step(at(300.0))
     assert len(pacemaker.asked) == 6, "at once when it runs nowhere"
+
+
+def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up.note("eip", 1.0)
+    view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
+    words = {"eip": Word("started", 0.0)}
+    for now in (10.0, 12.0):
+        clean_up.step(at(now, pacemaker=view, words=words, last_roles={"eip": "failed"}))
+    assert pacemaker.asked == ["--cleanup --resource eip --node n1"]

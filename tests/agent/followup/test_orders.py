@@ -100,6 +100,18 @@ def test_a_move_in_vain_is_taken_back_and_not_tried_again(then: Sight, why: str)
     assert followed(ordered(), then, ordered(20)) == ([MOVE, *CLEARS], f"failed: {why}")
 
 
+@pytest.mark.parametrize("role", ["stopped", "started"], ids=["lost", "done and undone"])
+def test_a_move_that_a_join_took_away_is_asked_for_again(role: str) -> None:
+    asked, _ = followed(ordered(), ordered(1, last_roles={"eip": role}), ordered(3))
+    assert asked.count(MOVE) == 2
+
+
+def test_pacemaker_is_asked_once_corosync_is_back() -> None:
+    gone = ordered(pacemaker=dataclasses.replace(THERE, state="offline"))
+    assert followed(gone)[0] == []
+    assert followed(gone, ordered(5))[0] == [MOVE]
+
+
 def test_a_move_that_pacemaker_refuses_is_reported_in_printable_text() -> None:
     assert followed(ordered(), trouble="no\nway" + 200 * "!")[1] == "failed: no way" + 114 * "!"
 
@@ -131,6 +143,8 @@ def test_of_two_orders_each_is_followed_and_the_one_that_failed_is_reported() ->
     then = ordered(1, status=both, chances={**yes, "vip": BANNED["eip"]})
     asked, progress = followed(ordered(status=both, chances=yes), then)
     assert (asked[:2], progress) == ([MOVE, MOVE.replace("web", "vip")], "failed: a ban")
+    calm = (ordered(now, status=both, chances=yes) for now in range(3))
+    assert followed(*calm)[0] == asked[:2], "neither makes the other ask again"
 
 
 def test_an_operators_own_ban_outlives_an_order(tmp_path: Path) -> None:

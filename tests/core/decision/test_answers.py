@@ -84,6 +84,11 @@ def test_a_tag_and_a_pause_are_named(node: Node) -> None:
     assert told(replace(snapshot(standing_by(1), node), paused_until_ms=NOW + 1)) == "paused"
 
 
+@pytest.mark.parametrize("reason", ["tag", "place", "paused"])
+def test_a_refusal_ends_as_soon_as_its_reason_is_gone(reason: str) -> None:
+    assert told(snapshot(standing_by(1), banned(), at=address(answers=was(reason)))) == "free"
+
+
 def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good() -> None:
     def without(node: Node, **changes: Any) -> str | None:
         return told(snapshot(standing_by(1), node, at=address(private_ip_index=1, **changes)))
@@ -115,3 +120,8 @@ def test_a_start_whose_address_ec2_has_not_moved(changes: dict[str, Any], reason
 def test_ec2s_no_fails_no_start_where_no_other_node_could_serve(other: Node) -> None:
     at = address(**MOVING, denied_term=7)
     assert told(snapshot(other, claiming(claim=90), at=at)) == "early"
+
+
+@pytest.mark.parametrize("holder", [holding(), standing_by(1, for_ms=0)], ids=["runs", "is idle"])
+def test_a_holder_in_sight_ends_a_refusal_though_a_third_node_is_dead(holder: Node) -> None:
+    assert told(snapshot(holder, banned(lost=("n3",)), at=address(answers=was("split")))) == "free"

@@ -55,6 +55,20 @@ class TestR020Order:
         assert isinstance(decision, Note)
         assert (decision.sentence, decision.order) == (f"order ops-1 ends: n2 {why}", None)
 
+    def test_a_claim_that_is_withdrawn_meanwhile_ends_no_order(self) -> None:
+        """The store refuses a decision if a report that it rests on is no longer the newest."""
+        end = decided(snapshot(standing_by(1), holding(2), at=address(holder=N2, order=order())))
+        assert isinstance(end, Note)
+        assert end.order is None
+        assert N2 in {seen.instance_id for seen in end.rested_on}
+
+    @pytest.mark.xfail(strict=True, reason="`is_served` does not ask when the claim was made")
+    def test_a_claim_from_before_the_grant_ends_no_order(self) -> None:
+        at = address(holder=N2, order=order(), changed_at_ms=NOW - 500)
+        for ago_ms, ends in ((499, True), (501, False)):
+            decision = decided(snapshot(standing_by(1), holding(2, ago_ms=ago_ms), at=at))
+            assert ("served by n2" in decision.sentence) is ends
+
     def test_the_failure_of_another_order_does_not_end_it(self) -> None:
         target = standing_by(order=OrderProgress("ops-0", "failed"))
         assert kept(decided(snapshot(holding(), target, at=address(order=order())))) == "R999"
