@@ -29,7 +29,8 @@ def remove(cluster: RealCluster, gone: str) -> None:
     # Late news of its end makes Pacemaker know it again.
     unknown_since = began = time.monotonic()
     while time.monotonic() < min(unknown_since + _STAYS_SECONDS, began + _FORGET_SECONDS):
-        if is_known(cluster, gone):
+        known = cluster.run(left[0], ["crm_node", "--list"], check=False).stdout
+        if f" {gone} " in known or is_known(cluster, gone):
             cluster.run(left[0], ["crm_node", "--force", "--remove", gone])
             unknown_since = time.monotonic()
         time.sleep(_AGAIN_SECONDS)
@@ -45,12 +46,15 @@ def add(cluster: RealCluster, joins: str) -> None:
 
 
 def is_known(cluster: RealCluster, gone: str) -> str:
-    """What another node still knows of it, Pacemaker or Corosync; empty if nothing."""
+    """How another node still counts it; empty if it does not.
+
+    Pacemaker may list it as lost again at any time, which makes it no member.
+    """
     other = next(name for name in cluster.nodes if name != gone)
     known = cluster.run(other, ["crm_node", "--list"], check=False).stdout
     votes = cluster.run(other, ["corosync-quorumtool", "-s"], check=False).stdout
     expected = len(cluster.nodes) - 1
-    if f" {gone} " not in known and re.search(rf"Expected votes: +{expected}\b", votes):
+    if f" {gone} member" not in known and re.search(rf"Expected votes: +{expected}\b", votes):
         return ""
     return f"{other} knows {gone}: {known} {votes}"
 

@@ -62,7 +62,7 @@ def _healed(say: Say = calm, first: Callable[[Lives], object] | None = None) -> 
 
 
 def _n2_takes_over(cluster: Cluster) -> list[NodeReport]:
-    return [cluster.claims("n2")]
+    return [cluster.claims("n2", for_ms=3_000)]
 
 
 def _n2_alone(cluster: Cluster) -> list[NodeReport]:

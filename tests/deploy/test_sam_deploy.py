@@ -113,7 +113,7 @@ def test_a_second_stack_in_the_account_is_another_world(one: Emulator) -> None:
     layers = {name.rpartition(":")[0] for name in first if ":layer:" in name}
     assert layers.isdisjoint({name.rpartition(":")[0] for name in second if ":layer:" in name})
     assert (
-        "no cluster 'web' is known" in operate(one, "two", verb="status", cluster="web")["reason"]
+        "no cluster 'web' is known" in operate(one, "two", verb="status", cluster="web")["sentence"]
     )
     assert operate(one, "one", verb="status", cluster="web")["paused_until_ms"]
 

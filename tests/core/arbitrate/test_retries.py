@@ -147,7 +147,7 @@ class TestNoReplyAtAll:
         assert local.operate({"verb": "resume", "cluster": cluster.id})["outcome"] == "resumed"
         assert "left to the next report" in str(local.told)
         aws.faults.clear()
-        local.hear(cluster.claims("n2"), after_seconds=1)
+        local.hear(cluster.claims("n2", for_ms=4_000), after_seconds=1)
         assert cluster.world.holder() == "n2"
 
 

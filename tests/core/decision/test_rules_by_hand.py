@@ -62,7 +62,6 @@ class TestR020Order:
         assert end.order is None
         assert N2 in {seen.instance_id for seen in end.rested_on}
 
-    @pytest.mark.xfail(strict=True, reason="`is_served` does not ask when the claim was made")
     def test_a_claim_from_before_the_grant_ends_no_order(self) -> None:
         at = address(holder=N2, order=order(), changed_at_ms=NOW - 500)
         for ago_ms, ends in ((499, True), (501, False)):

@@ -40,8 +40,10 @@ def test_what_a_person_moved_stays_there_and_the_history_says_so(
     local.settle_on_n1(cluster)
     typed(cluster, ask(cluster)["ec2"])
     moved = len(cluster.moves())
-    for _ in range(2):
-        local.hear(cluster.claims("n2", state="started", public_ips=(cluster.public_ip,)))
+    for for_ms in (0, 4_000):
+        local.hear(
+            cluster.claims("n2", state="started", for_ms=for_ms, public_ips=(cluster.public_ip,))
+        )
         local.now_ms += 4_000
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
     assert {move.to_instance for move in cluster.moves()[moved:]} <= {cluster.instance("n2")}

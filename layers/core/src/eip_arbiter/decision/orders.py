@@ -61,7 +61,10 @@ def ended(case: Case, order: Order) -> str | None:
     seconds = (case.now_ms - order.issued_at_ms) / 1000
     # Only its agent knows of the members of the group that have no address.
     progress = target.report.order if target.report else None
-    if is_served(case, target) and (progress is None or progress.state == "done"):
+    is_done = progress is None or progress.state == "done"
+    # What it said before the grant may be of a copy that has been stopped since.
+    is_new = target.report and target.report.said_at_ms > case.address.changed_at_ms
+    if is_done and is_new and is_served(case, target):
         return f"{SERVED} {target.name} after {seconds:.1f} s"
     if case.now_ms >= order.until_ms:
         return f"{target.name} does not serve after {seconds:.0f} s"
