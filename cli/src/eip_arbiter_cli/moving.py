@@ -19,6 +19,8 @@ _WAIT_SECONDS = 620
 """A little longer than an order stands, so that its end is seen."""
 _CALM_SECONDS = 15.0
 """Twice as long as the nodes take after a move to say where Pacemaker would start it next."""
+_GOOD_LOOKS = 3
+"""In a row: right after a move, the nodes still say what their schedulers said before it."""
 _MOST_FAILURES = 10
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
@@ -149,9 +151,13 @@ def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
 
 def _wait_until_ok(plane: ControlPlane, cluster: str, until: float) -> None:
     """A script's next command should find the cluster as well as this one did."""
+    good_looks = 0
     with contextlib.suppress(CommandError):
-        while time.monotonic() < until and plane.ask("status", cluster=cluster)["state"] != "ok":
+        while time.monotonic() < until and good_looks < _GOOD_LOOKS:
             time.sleep(1.0)
+            answer = plane.ask("status", cluster=cluster)
+            is_ready = all(address["failover"] == "yes" for address in answer["addresses"])
+            good_looks = good_looks + 1 if is_ready and answer["state"] == "ok" else 0
 
 
 def _confirmed(
