@@ -11,8 +11,10 @@ are planted in front of the corpus, in tests/scenarios.
 from __future__ import annotations
 
 import contextlib
+import gc
 import multiprocessing
 from collections.abc import Iterator
+from pathlib import Path
 
 from simulation import (
     mutant,
@@ -27,7 +29,9 @@ from simulation.setup import make_setup
 from simulation.shrink import broken
 from simulation.world import run
 
-AT_LEAST, ENOUGH = 2, 4
+AT_LEAST = 2
+CAUGHT_BY = Path(__file__).with_name("caught_by.txt")
+"""The seeds that caught each bug last time. They are tried first, which saves most of an hour."""
 MUTANTS = mutant.MUTANTS
 
 
@@ -57,16 +61,23 @@ def catch(job: tuple[str, int]) -> tuple[str, int, set[str]]:
             return name, seed, {type(error).__name__}
 
 
+def caught_by() -> dict[str, list[int]]:
+    """By the name of a bug, the seeds that caught it last time."""
+    rows = map(str.split, CAUGHT_BY.read_text().splitlines())
+    return {name: list(map(int, seeds)) for name, *seeds in rows}
+
+
 def chase(job: tuple[str, int, int]) -> tuple[str, int, dict[int, set[str]]]:
     """Runs seeds with one bug until enough of them caught it; returns how many were run."""
     name, first, seeds = job
     hits: dict[int, set[str]] = {}
-    for number, seed in enumerate(range(first, first + seeds), 1):
+    likely_first = dict.fromkeys([*caught_by().get(name, ()), *range(first, first + seeds)])
+    for number, seed in enumerate(likely_first, 1):
         problems = catch((name, seed))[2]
         # What breaks without the bug as well is not the bug's doing.
         if problems and (new := problems - catch(("", seed))[2]):
             hits[seed] = new
-        if len(hits) >= ENOUGH:
+        if len(hits) >= AT_LEAST:
             return name, number, hits
     return name, seeds, hits
 
@@ -74,14 +85,17 @@ def chase(job: tuple[str, int, int]) -> tuple[str, int, dict[int, set[str]]]:
 def hunt(seeds: int, first: int, jobs: int, only: str) -> int:
     """Runs every mutant on at most so many seeds and tells which of them caught it."""
     work = [(m.name, first, seeds) for m in MUTANTS if only in m.name]
-    missed = []
-    with multiprocessing.Pool(jobs) as pool:
+    missed, known = [], caught_by()
+    with multiprocessing.Pool(jobs, gc.set_threshold, (200_000,), maxtasksperchild=1) as pool:
         for name, tried, hits in pool.imap_unordered(chase, work):
             by = ", ".join(sorted({problem for found in hits.values() for problem in found}))
             which = ", ".join(map(str, hits)) or "none"
             print(f"{name}: caught by {len(hits)} of {tried} seeds ({which}) {by}", flush=True)
+            known[name] = sorted(hits)
             if len(hits) < AT_LEAST:
                 missed.append(name)
+    rows = (" ".join(map(str, (m.name, *known.get(m.name, ())))) for m in MUTANTS)
+    CAUGHT_BY.write_text("\n".join(sorted(rows)) + "\n")
     found = len(work) - len(missed)
     print(f"{found} of {len(work)} planted bugs caught by at least {AT_LEAST} seeds")
     if missed:

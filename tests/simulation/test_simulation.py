@@ -9,28 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from simulation.mutants import MUTANTS, catch
+from simulation.mutants import MUTANTS, catch, caught_by
 from simulation.setup import make_setup
 from simulation.world import Result, run
 
 SEEDS = 25
 TESTS = Path(__file__).parents[1]
-CAUGHT_BY = {
-    "any_counter_is_taken": (65, 166, 171),
-    "author_is_forgotten": (3, 4, 11),
-    "claimant_says_since_when_it_waits": (127, 179, 224),
-    "default_route_touched": (13, 15),
-    "never_resumed": (6, 8, 15),
-    "no_time_to_answer": (13, 20, 21),
-    "part_of_a_group_starts_for_ever": (19, 21, 108),
-    "refused_after_it_was_written": (1, 3, 4),
-    "resumed_on_a_table_of_another_cluster": (15, 75, 90),
-    "settled_with_one_table_missing": (20, 89),
-    "settled_without_the_call": (2, 3, 4),
-    "stale_answer_counts": (3, 4),
-    "toggled_to_whoever_does_not_have_it": (24, 89, 98),
-}
-"""Planted bugs that must be caught here, each by one of these seeds."""
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +61,7 @@ def test_a_seed_is_the_same_in_another_process() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", sorted(CAUGHT_BY))
+@pytest.mark.parametrize("name", [mutant.name for mutant in MUTANTS])
 def test_a_planted_bug_is_caught(name: str) -> None:
-    assert name in {mutant.name for mutant in MUTANTS}
-    assert any(catch((name, seed))[2] for seed in CAUGHT_BY[name])
+    seeds = caught_by().get(name, ())
+    assert any(catch((name, seed))[2] for seed in seeds), "`make sim-mutants` looks for other seeds"
