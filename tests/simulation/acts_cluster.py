@@ -228,7 +228,13 @@ def ban(scene: Scene) -> End | None:
 
 def red(scene: Scene) -> End | None:
     """A health check takes a node out of service."""
-    return counted(scene, scene.cluster.pacemaker.configuration.red, scene.node.name)
+    end = counted(scene, scene.cluster.pacemaker.configuration.red, scene.node.name)
+
+    def recover() -> None:
+        end()
+        scene.world.watch.recovered_at[scene.node.instance_id] = scene.world.watch.now
+
+    return recover
 
 
 def _with_settings(scene: Scene, **wrong: Any) -> End | None:
@@ -275,7 +281,7 @@ def unnamed(scene: Scene) -> End | None:
                 scene.world.loop.at(0.5, tidy)
             return
         for resource in node.resources:
-            node.peer.side.cib.wanted.pop(resource, None)
+            _clear_everywhere(scene, resource)
             scene.cluster.pacemaker.clean_up(node.peer, resource, node.name)
 
     moved = [n for n in scene.cluster.nodes if n is not node and n.powered]
@@ -289,6 +295,12 @@ def unnamed(scene: Scene) -> End | None:
 
         scene.later(10.0, move)
     return right if end else None
+
+
+def _clear_everywhere(scene: Scene, resource: str) -> None:
+    """Takes a move back in each node's CIB: any of them may win the next join."""
+    for node in scene.cluster.nodes:
+        node.peer.side.cib.wanted.pop(resource, None)
 
 
 def other_name(scene: Scene) -> End | None:

@@ -39,6 +39,8 @@ from simulation.routes import RouteTables
 from simulation.weather import Weather
 
 MOST_CALLS = 6
+LAG_SECONDS = 3.0
+"""So long after the first stale read, others may be stale; AWS says "usually within a second"."""
 STALE_READS = 0.05
 RETRY_SECONDS = (30.0, 59.0)
 WATCH_SECONDS, WATCH_FUNCTION_SECONDS = 60.0, 55.0
@@ -102,6 +104,7 @@ class Region:
         self._number = 0
         self._kept_back: dict[str, Callable[[], None] | None] = {}
         self._held: dict[str, list[Callable[[], None]]] = {}
+        self._lags_since: dict[str, float] = {}
         self._statuses: dict[str, tuple[Snapshot | None, ClusterStatus | None]] = {}
         self.policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000))
         ports = RegionPorts(self)
@@ -191,8 +194,12 @@ class Region:
         """What a node reads; without consistency it may be what somebody read before."""
         snapshot = self._store.read(cluster_id)
         known = self._statuses.get(cluster_id)
-        if known and (known[0] is snapshot or (not consistent and self.rng.random() < STALE_READS)):
+        if known and known[0] is snapshot:
             return known[1]
+        lags_for = self.loop.now - self._lags_since.setdefault(cluster_id, self.loop.now)
+        if known and not consistent and self.rng.random() < STALE_READS and lags_for < LAG_SECONDS:
+            return known[1]
+        del self._lags_since[cluster_id]
         status = None if snapshot is None else self._as_status(snapshot)
         self._statuses[cluster_id] = (snapshot, status)
         return status

@@ -82,7 +82,10 @@ class ToldByNodes(Watch):
                     node.is_plain(r) and self.now - node.peer.resources[r].since < LOOK_SECONDS
                 )
             ]
-            if running and not node.cluster.configuration.red[node.name]:
+            # So is the end of bad health.
+            was_red = self.now - self.recovered_at.get(node.instance_id, 0.0) < LOOK_SECONDS
+            is_red = node.cluster.configuration.red[node.name] or (report.failing and was_red)
+            if running and not is_red:
                 self.ran_when_sent[key] = frozenset(running)
         if node.agent and report is node.agent.last_report:
             self.sayings.said(node, report)

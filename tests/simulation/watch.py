@@ -83,6 +83,7 @@ class Watch:
     released_at: dict[tuple[str, str], float] = field(default_factory=dict)
     """When a node last reported a resource as stopped."""
 
+    recovered_at: dict[str, float] = field(default_factory=dict)
     ran_when_sent: dict[tuple[str, int, int], frozenset[str]] = field(default_factory=dict)
     """The resources that ran unharmed where and when it left."""
 
