@@ -113,10 +113,10 @@ def test_an_upgrade_keeps_the_operators_settings_and_the_agents_memory(
     install(machine, manager, built)
     machine.path(CONFIG).write_text("[agent]\ncluster_id = mine\n")
     machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/incarnation").write_text("7")
+    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     install(machine, manager, newer)
     assert "mine" in machine.path(CONFIG).read_text()
-    assert machine.path("/var/lib/eip-agent/incarnation").read_text() == "7"
+    assert machine.path("/var/lib/eip-agent/last-known.json").read_text() == "7"
 
 
 def test_a_removal_is_refused_while_pacemaker_runs_the_resource_here(
@@ -138,7 +138,7 @@ def test_a_removal_is_refused_while_pacemaker_runs_the_resource_here(
 def test_a_purge_leaves_only_the_user(machine: Throwaway, manager: str, built: Built) -> None:
     install(machine, manager, built)
     machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/incarnation").write_text("7")
+    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.path("/run/eip-agent").mkdir()
     machine.run("eip-agent", "status", check=False)
     remove(machine, manager)
@@ -154,8 +154,8 @@ def test_a_debian_removal_without_purge_keeps_settings_and_memory(
 ) -> None:
     install(machine, "deb", built)
     machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/incarnation").write_text("7")
+    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.run(*DPKG, "--remove", "eip-agent")
     assert machine.path(CONFIG).exists()
-    assert machine.path("/var/lib/eip-agent/incarnation").exists()
+    assert machine.path("/var/lib/eip-agent/last-known.json").exists()
     assert not machine.path("/usr/bin/eip-agent").exists()

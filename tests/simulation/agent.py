@@ -13,16 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 from eip_agent.answer.operations import Operations
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.commands import ATTEMPT_SECONDS
 from eip_agent.conclude.verdicts import taken_away
 from eip_agent.conclude.view import SETTLED_STATES
-from eip_agent.followup.asking import COMMAND_SECONDS
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
 from eip_agent.followup.orders import Orders
 from eip_agent.observe.corosync import NoReadingError
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
-from eip_agent.remember.memory import AHEAD_SECONDS
 from eip_agent.remember.sight import NEVER, Chance, Word
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
@@ -57,9 +56,13 @@ class MemoryWords:
         """Remembers the words."""
         self._node.words = dict(words)
 
-    def take_notes(self, kind: str, resources: tuple[str, ...]) -> list[str]:
-        """Resources of which this was noted while the agent was away."""
-        return [resource for resource in resources if self.drop_note(kind, resource)]
+    def has_note(self, kind: str, resource: str) -> bool:
+        """Whether there is such a note."""
+        return f"{kind}.{resource}" in self._node.resource_agent.files
+
+    def leave_note(self, kind: str, resource: str) -> None:
+        """Leaves a note."""
+        self._node.resource_agent.files[f"{kind}.{resource}"] = ("", 0.0)
 
     def drop_note(self, kind: str, resource: str) -> bool:
         """Removes a note and tells whether there was one."""
@@ -71,9 +74,7 @@ class AgentProcess:
 
     def __init__(self, node: Node) -> None:
         # As the shipped agent, which needs the metadata service to start, and takes its clock.
-        epoch = int(node.loop.now + clock.EPOCH_SECONDS)
-        last = node.incarnation if node.incarnation <= epoch + AHEAD_SECONDS else epoch
-        node.incarnation = max(last + 1, epoch)
+        node.incarnation = int(node.loop.now + clock.EPOCH_SECONDS)
         self.node, self.loop = node, node.loop
         self.process = Process(f"{node.key} agent {node.incarnation}", node.clock_offset)
         self.waiting: list[Callable[[str], None]] = []
@@ -104,13 +105,8 @@ class AgentProcess:
         board.know(status=node.last_known)
         second = Publisher(self._call, board.calling) if node.region.has_url else None
         publisher = self.publisher = Publisher(self._put, board.publishing, second)
-        path = f"{node.key}/failed-starts.json"
         self.clean_up = CleanUp(
-            path,
-            self._crm_resource,
-            say,
-            self._monotonic(),
-            lambda: words.take_notes("failed", settings.resources),
+            board.words, settings.resources, self._crm_resource, say, self._monotonic()
         )
         self.losses = Losses(self._crm_resource, say)
         self.orders = Orders(self._crm_resource, node.crm_attribute, say)
@@ -150,7 +146,6 @@ class AgentProcess:
             (watchers.read_status, board.status_wake),
             (watchers.ask_metadata, board.metadata_wake),
             (self._follow_up, board.order_wake),
-            (self.clean_up.save, self.clean_up.save_wake),
         ):
             self.loop.spawn(lambda s=step, w=wake: _repeat(s, w), self.process)  # type: ignore[misc]
 
@@ -346,7 +341,7 @@ class AgentProcess:
 
     def _crm_resource(self, arguments: list[str]) -> str:
         trouble = self.node.trouble("crm_resource")
-        self.loop.sleep(COMMAND_SECONDS if trouble == "hangs" else self.node.rng.uniform(0.05, 0.3))
+        self.loop.sleep(ATTEMPT_SECONDS if trouble == "hangs" else self.node.rng.uniform(0.05, 0.3))
         if trouble:
             return "TimeoutExpired" if trouble == "hangs" else "exit status 1: Error performing it"
         return self.node.crm_resource(arguments)

@@ -12,6 +12,7 @@ from typing import Any
 from eip_agent.conclude import view
 from eip_agent.observe import watchers
 from eip_agent.observe.watchers import Watchers
+from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims
@@ -43,13 +44,13 @@ def part_of_a_group_starts_for_ever() -> list[Patch]:
 @mutant
 def copies_of_a_clone_claim_for_ever() -> list[Patch]:
     """What runs on every node as Pacemaker means it is claimed by all but the holder."""
-    return [(view, "runs_there_as_well", lambda s, resource, address: False)]
+    return [(contents, "runs_there_as_well", lambda s, resource, address: False)]
 
 
 @mutant
 def claim_is_never_old_news() -> list[Patch]:
     """A claim that nothing answers is repeated four times a second for ever."""
-    return [(view, "URGENT_SECONDS", 10.0**9)]
+    return [(contents, "URGENT_SECONDS", 10.0**9)]
 
 
 @mutant

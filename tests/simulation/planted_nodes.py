@@ -8,10 +8,11 @@ import dataclasses
 from typing import Any
 
 from eip_agent.answer import operations as agent_operations
-from eip_agent.conclude import starts, unheard, verdicts, view
+from eip_agent.conclude import unheard, verdicts, view
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.orders import Orders
 from eip_agent.observe import probes
+from eip_agent.report import contents
 from eip_arbiter.decision import answers
 from eip_arbiter.decision.case import Case
 
@@ -28,7 +29,7 @@ def grant_believed_from_an_old_read() -> list[Patch]:
             return verdicts.Verdict("granted", "", address.term, address.public_ip)
         return original(s, resource, lag_seconds)
 
-    original = starts.start_verdict
+    original = verdicts.start_verdict
     return [(agent_operations, "start_verdict", verdict)]
 
 
@@ -58,7 +59,7 @@ def terms_of_before_an_outage_count() -> list[Patch]:
 @mutant
 def any_grant_serves_without_its_address() -> list[Patch]:
     """A start goes by a grant that was read long ago, while another node may have a newer one."""
-    return [(module, "JUST_READ_SECONDS", 3600.0) for module in (starts, unheard)]
+    return [(unheard, "JUST_READ_SECONDS", 3600.0)]
 
 
 @mutant
@@ -87,13 +88,13 @@ def order_is_not_followed() -> list[Patch]:
 @mutant
 def no_alert_cadence() -> list[Patch]:
     """An agent that lost sight of a peer goes on at calm cadence."""
-    return [(view, "cadence_seconds", lambda s, settings, *rest: settings.calm_seconds)]
+    return [(contents, "cadence_seconds", lambda s, settings, *rest: settings.calm_seconds)]
 
 
 @mutant
 def nothing_is_pending() -> list[Patch]:
     """A waiting start is not told as pending."""
-    return [(view, "awaiting", lambda s, states: ())]
+    return [(contents, "awaiting", lambda s, states: ())]
 
 
 @mutant

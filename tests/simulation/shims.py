@@ -8,20 +8,18 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import json
 import types
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from eip_agent.answer import operations
+from eip_agent.calls import outcome
 from eip_agent.calls.commands import Ended
-from eip_agent.conclude import view
-from eip_agent.followup import clean_up as followup
 from eip_agent.observe import looking, probes, quorum, state, watchers
 from eip_agent.observe.pacemaker import parse_crm_mon, parse_quorum_mode
 from eip_agent.remember import board
 from eip_agent.remember.sight import PacemakerView
-from eip_agent.report import publisher, reporter
+from eip_agent.report import contents, publisher, reporter
 from eip_arbiter.aws import ec2_routes
 
 from lab.simulated.plan import NOT_CONNECTED_XML
@@ -39,9 +37,6 @@ PLAIN: dict[str, Callable[[], frozenset[str]]] = {}
 
 TROUBLES: dict[str, Callable[[str], str]] = {}
 """What is wrong with a command there: `hangs`, `fails`, `not_connected`, or nothing."""
-
-FILES: dict[str, dict[str, Any]] = {}
-"""The JSON files of all agents, by path."""
 
 
 def _run(command: list[str], timeout_seconds: float) -> str:
@@ -92,17 +87,17 @@ class _Controller:
 
 
 _DATACLASSES = types.SimpleNamespace(replace=_replace, asdict=dataclasses.asdict)
-_THREADING = types.SimpleNamespace(Lock=contextlib.nullcontext, Event=clock.Event)
 _SPLIT = types.SimpleNamespace(split=str.split)
 
 _REPLACED: tuple[tuple[Any, str, Any], ...] = (
+    (outcome, "time", clock.time),
     (board, "time", clock.time),
     (board, "dataclasses", _DATACLASSES),
     (reporter, "dataclasses", _DATACLASSES),
     (watchers, "dataclasses", _DATACLASSES),
     (watchers, "Controller", _Controller),
     (state, "dataclasses", _DATACLASSES),
-    (view, "dataclasses", _DATACLASSES),
+    (contents, "dataclasses", _DATACLASSES),
     (board, "threading", clock.threading),
     (reporter, "time", clock.time),
     (publisher, "threading", clock.threading),
@@ -124,9 +119,6 @@ _REPLACED: tuple[tuple[Any, str, Any], ...] = (
     (probes, "is_ours", lambda key, name: name not in PLAIN[key]()),
     (ec2_routes, "time", clock.time),
     (ec2_routes, "ThreadPoolExecutor", clock.Pool),
-    (followup, "threading", _THREADING),
-    (followup, "read_json", lambda path: FILES.get(path, {})),
-    (followup, "replace_file", lambda path, text: FILES.__setitem__(path, json.loads(text))),
 )
 
 
@@ -146,4 +138,3 @@ def installed() -> Iterator[None]:
         UNPROBED.clear()
         PLAIN.clear()
         TROUBLES.clear()
-        FILES.clear()

@@ -22,8 +22,8 @@ from eip_agent.agent import Agent
 from eip_agent.answer.client import NoAnswerError, ask_status
 from eip_agent.calls.aws import Credentials
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.metadata import Identity, MetadataService
-from eip_agent.remember.board import Outcome
 from eip_agent.settings import DEFAULT_PATH, Settings, SettingsError, load_settings
 
 EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70

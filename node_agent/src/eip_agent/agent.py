@@ -18,8 +18,8 @@ from eip_agent.answer.operations import Operations
 from eip_agent.answer.server import LocalServer
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.commands import attempt
 from eip_agent.calls.exchange import Exchange
-from eip_agent.followup.asking import ask
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
 from eip_agent.followup.orders import Orders
@@ -30,7 +30,7 @@ from eip_agent.observe.outlook import Outlook
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
-from eip_agent.remember.memory import Words, next_incarnation
+from eip_agent.remember.memory import Words
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 
@@ -67,27 +67,16 @@ class Agent:
             say("There are no credentials yet", priority=LOG_WARNING, reason=error)
         words = Words(run_dir)
         self._exchange = exchange = Exchange(settings, keyring, self._clock)
-        incarnation = next_incarnation(
-            settings.state_dir,
-            _epoch_seconds(self._clock, metadata, exchange),
-            partial(say, priority=LOG_WARNING),
-        )
+        incarnation = _epoch_seconds(self._clock, metadata, exchange)
         self._board = Board(settings.node_name, identity.instance_id, words, say)
-        self._keeper = Keeper(self._board, settings, self._clock.now_ms, say)
+        self._keeper = Keeper(self._board, settings, self._clock.now_ms)
         second = Publisher(self._call_function, self._board.calling)
         ways = self._board.publishing, second if settings.function_url else None
         self._publisher = Publisher(partial(exchange.put_report, _source(identity)), *ways)
-        ask_pacemaker = partial(ask, shlex.split(settings.crm_resource))
-        debts = os.path.join(settings.state_dir, "failed-starts.json")
-        self._clean_up = CleanUp(
-            debts,
-            ask_pacemaker,
-            say,
-            time.monotonic(),
-            lambda: words.take_notes("failed", settings.resources),
-        )
+        ask_pacemaker = partial(attempt, shlex.split(settings.crm_resource))
+        self._clean_up = CleanUp(words, settings.resources, ask_pacemaker, say, time.monotonic())
         self._losses = Losses(ask_pacemaker, say)
-        self._orders = Orders(ask_pacemaker, partial(ask, ["crm_attribute"]), say)
+        self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
         self._health = Health(settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(
@@ -141,7 +130,6 @@ class Agent:
             (watchers.read_status, board.status_wake),
             (watchers.ask_metadata, board.metadata_wake),
             (self._follow_up, board.order_wake),
-            (self._clean_up.save, self._clean_up.save_wake),
             (self._health.step, never),
             (self._outlook.step, board.outlook_wake),
             (self._keeper.step, never),

@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 from agent.conclude.test_view import ME, status
-from agent.followup.followed import operations_of, quiet
+from agent.followup.followed import clean_up_in, operations_of, quiet
 from eip_agent.answer.operations import Operations
 from eip_agent.conclude.verdicts import Verdict
-from eip_agent.followup.clean_up import CleanUp
 from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Word
@@ -32,7 +31,7 @@ class StoppedMeanwhile(Operations):
 def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: bool) -> None:
     board = Board("n1", ME, Words(str(tmp_path)), quiet)
     board.know(status=status(ME), status_at=time.monotonic() + 1.0)
-    clean_up = CleanUp(str(tmp_path / "debts"), lambda _: "", quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, lambda _: "")
     operations = operations_of(board, clean_up, StoppedMeanwhile if overtaken else Operations)
     start = {"op": "start", "resource": "eip", "timeout_ms": 2_000}
     answer = operations.handle(start, lambda: True)

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import ME, PEER, sight, status, with_view
-from eip_agent.conclude.starts import start_verdict
 from eip_agent.conclude.verdicts import (
     failure_is_gone,
     may_start_again,
     monitor_verdict,
+    start_verdict,
     taken_away,
 )
-from eip_agent.remember.sight import NEVER, Sight, Word
+from eip_agent.remember.sight import NEVER, Sight, Sighting, Word
 from eip_contract.answer import Answer
 
 LAG = 10.0
@@ -59,13 +59,12 @@ def test_a_start_that_cannot_be_granted_says_what_is_in_the_way() -> None:
 
 def test_while_the_state_cannot_be_read_a_start_believes_that_its_address_has_come() -> None:
     unread = starting(status=status(PEER), status_at=94.0, status_trouble="connect: x", now=99.0)
-    came = dataclasses.replace(unread, arrivals={"eip": (92.0, 95.0)})
+    came = dataclasses.replace(unread, sightings={"eip": Sighting(True, 95.0, 95.0, True)})
     verdict = start_verdict(came, "eip", LAG)
     assert (verdict.outcome, verdict.term) == ("granted", 3), "a later term of n2 prevails"
     less: list[dict[str, Any]] = [
-        {"arrivals": {}},
-        {"arrivals": {"eip": (92.0, NEVER)}},
-        {"arrivals": {"eip": (80.0, 89.0)}},  # before this start
+        {"sightings": {}},
+        {"sightings": {"eip": Sighting(False, 92.0, 95.0, True)}},
         {"status_at": 96.0},  # the state was read since, and says otherwise
         {"now": 95.5},  # the state may be read yet
         {"status": None},
@@ -80,7 +79,7 @@ def test_while_the_state_cannot_be_read_a_start_believes_in_an_address_that_stay
         status_at=NEVER,
         status_trouble="connect: x",
         now=92.0 + LAG,
-        arrivals={"eip": (NEVER, 92.0)},
+        sightings={"eip": Sighting(True, 92.0, 92.0)},
         public_ips=("203.0.113.7",),
     )
     verdict = start_verdict(stayed, "eip", LAG)
@@ -91,7 +90,7 @@ def test_while_the_state_cannot_be_read_a_start_believes_in_an_address_that_stay
         {"public_ips": None},  # or does not answer any more
         {"public_ips": ("198.51.100.1",)},
         {"status_at": 93.0, "status": status(PEER)},  # the state was read since, and says otherwise
-        {"arrivals": {}},
+        {"sightings": {}},
         # It lost its tag, or was forgotten: nobody takes in what it says, and nobody should.
         {"status": dataclasses.replace(status(None), last_reports={PEER: (1, 5)})},
     ]
@@ -145,7 +144,7 @@ def started(**changes: Any) -> Sight:
 
 
 LATER_TERM = status(PEER, term=4)
-ABSENT: dict[str, Any] = {"absent": {"eip": (97.0, 99.5)}}
+ABSENT: dict[str, Any] = {"sightings": {"eip": Sighting(False, 97.0, 99.5)}}
 UNREADABLE: dict[str, Any] = {"status_trouble": "timeout: x", "status_at": 80.5}
 
 
@@ -164,8 +163,8 @@ UNREADABLE: dict[str, Any] = {"status_trouble": "timeout: x", "status_at": 80.5}
         ({**ABSENT}, "holds"),
         ({**ABSENT, "status_trouble": "one failed read"}, "holds"),
         ({**ABSENT, **UNREADABLE}, "lost"),
-        ({"absent": {"eip": (99.5, 99.5)}, **UNREADABLE}, "unknown"),
-        ({"absent": {"eip": (82.0, 95.0)}, **UNREADABLE}, "unknown"),
+        ({"sightings": {"eip": Sighting(False, 99.5, 99.5)}, **UNREADABLE}, "unknown"),
+        ({"sightings": {"eip": Sighting(False, 82.0, 95.0)}, **UNREADABLE}, "unknown"),
         ({**ABSENT, **UNREADABLE, "status_at": 84.9}, "unknown"),
         ({**ABSENT, "status_at": 80.5}, "lost"),
         (
@@ -259,11 +258,11 @@ def test_a_copy_by_the_metadata_services_word_outlasts_a_grant_of_before() -> No
     s = started(status=status(PEER, term=1), words={"eip": word})
     for absent, lost in (
         ({}, False),
-        ({"eip": (99.5, 99.5)}, False),
-        ({"eip": (97.0, 99.5)}, True),
-        ({"eip": (90.0, 94.0)}, False),
+        ({"eip": Sighting(False, 99.5, 99.5)}, False),
+        ({"eip": Sighting(False, 97.0, 99.5)}, True),
+        ({"eip": Sighting(False, 90.0, 94.0)}, False),
     ):
-        seen = dataclasses.replace(s, absent=absent)
+        seen = dataclasses.replace(s, sightings=absent)
         assert (monitor_verdict(seen, "eip", LAG).outcome == "lost") is lost
         assert taken_away(seen, "eip") is lost
 
@@ -273,7 +272,7 @@ def test_a_state_that_nobody_writes_is_one_of_before() -> None:
     waits = starting(
         words={"eip": Word("starting", 80.0, claim=(2, 0))},
         public_ips=("203.0.113.7",),
-        arrivals={"eip": (NEVER, 81.0)},
+        sightings={"eip": Sighting(True, 81.0, 81.0)},
         status_at=99.9,
     )
     assert start_verdict(waits, "eip", LAG).outcome == "granted", "it was this node's all along"
@@ -281,7 +280,7 @@ def test_a_state_that_nobody_writes_is_one_of_before() -> None:
     assert start_verdict(young, "eip", LAG).outcome == "waiting", "it may be taken in yet"
     lost = dataclasses.replace(waits, status=status(PEER))
     assert start_verdict(dataclasses.replace(lost, now=90.5), "eip", LAG).outcome == "waiting"
-    brought = dataclasses.replace(lost, arrivals={"eip": (85.0, 95.0)})
+    brought = dataclasses.replace(lost, sightings={"eip": Sighting(True, 95.0, 95.0, True)})
     assert start_verdict(brought, "eip", LAG).outcome == "granted", "a person brought it"
 
 

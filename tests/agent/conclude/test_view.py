@@ -6,18 +6,17 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.conclude.view import (
+from eip_agent.conclude.view import lost_peers, resource_state
+from eip_agent.remember.sight import PacemakerView, Sight, Word
+from eip_agent.report.contents import (
     CHANCE_SECONDS,
     awaiting,
     cadence_seconds,
     cause,
     failing,
     is_unheard,
-    lost_peers,
-    resource_state,
 )
-from eip_agent.conclude.view import news as news_of
-from eip_agent.remember.sight import PacemakerView, Sight, Word
+from eip_agent.report.contents import news as news_of
 from eip_agent.settings import Settings
 from eip_contract.answer import Answer
 from eip_contract.report import NodeReport, OrderProgress, Pacemaker, ResourceState, Suspect

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from agent.conclude.test_view import ME, PEER, sight, status, with_view
 from eip_agent.answer.operations import Operations
+from eip_agent.calls.commands import Run
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.remember.board import Board
+from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Sight, Word
 from eip_agent.settings import Settings
 from eip_contract.answer import FREE, Answer
@@ -58,3 +61,8 @@ def operations_of(
         health=SimpleNamespace(failing=[]),  # type: ignore[arg-type]
         say=quiet,
     )
+
+
+def clean_up_in(folder: Path, run: Run) -> CleanUp:
+    """The shipped clean-up of an agent that starts with this run folder."""
+    return CleanUp(Words(str(folder)), ("eip", "vip"), run, quiet, 0.0)

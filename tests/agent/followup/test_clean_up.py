@@ -6,19 +6,18 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 from agent.conclude.test_view import PEER, status, with_view
-from eip_agent.followup.clean_up import CleanUp
 from eip_agent.remember.sight import Sight, Word
 
 if TYPE_CHECKING:
     from pathlib import Path
-from agent.followup.followed import Pacemaker, at, quiet
+from agent.followup.followed import Pacemaker, at, clean_up_in
 
 
 def test_a_refused_start_is_forgotten_once_the_cluster_has_been_whole_for_a_while(
     tmp_path: Path,
 ) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 10.0)
     apart: dict[str, Any] = {"links": {2: False}, "status": status(PEER)}
     clean_up.step(at(11.0, **apart))
@@ -37,7 +36,7 @@ def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
     tmp_path: Path,
 ) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 10.0)
     clean_up.step(at(40.0, pacemaker=with_view()))
     assert clean_up.resources == [], "it seems to be gone"
@@ -53,23 +52,18 @@ def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
 
 
 def test_what_is_owed_outlives_a_full_disk_and_is_kept_once_there_is_room(tmp_path: Path) -> None:
-    said: list[str] = []
     folder = tmp_path / "not there"
-    path = str(folder / "debts")
-    clean_up = CleanUp(path, Pacemaker().run, lambda text, **_: said.append(text), 0.0)
+    clean_up = clean_up_in(folder, Pacemaker().run)
     clean_up.note("eip", 10.0)
-    clean_up.save()
-    clean_up.save()
     assert clean_up.resources == ["eip"]
-    assert said == ["Refused starts could not be kept on disk"]
     folder.mkdir()
-    clean_up.save()
-    assert CleanUp(path, Pacemaker().run, quiet, 0.0).resources == ["eip"]
+    clean_up.step(at(11.0))
+    assert clean_up_in(folder, Pacemaker().run).resources == ["eip"]
 
 
 def test_nothing_is_cleaned_up_while_the_resource_starts_or_runs(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 10.0)
     for now in (12.0, 15.0, 18.0):
         clean_up.step(at(now, words={"eip": Word("starting", now)}))
@@ -80,20 +74,17 @@ def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pac
     tmp_path: Path,
 ) -> None:
     pacemaker = Pacemaker()
-    path = str(tmp_path / "debts")
-    before = CleanUp(path, pacemaker.run, quiet, 0.0)
+    before = clean_up_in(tmp_path, pacemaker.run)
     before.note("eip", 0.0)
-    before.save()
-    clean_up = CleanUp(path, pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     assert clean_up.resources == ["eip"]
     pacemaker.trouble = "exit status 1"
     for now in range(1, 121):
         clean_up.step(at(float(now)))
     assert 20 <= len(pacemaker.asked) <= 25, "a failing command is no reason to wait ever longer"
-    assert CleanUp(path, pacemaker.run, quiet, 0.0).resources == ["eip"]
+    assert clean_up_in(tmp_path, pacemaker.run).resources == ["eip"]
     clean_up.step(at(140.0, pacemaker=with_view()))
-    clean_up.save()
-    assert CleanUp(path, pacemaker.run, quiet, 0.0).resources == []
+    assert clean_up_in(tmp_path, pacemaker.run).resources == []
 
 
 def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Path) -> None:
@@ -101,7 +92,7 @@ def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Pat
         clean_up.note("vip", 40.0)
         return ""
 
-    clean_up = CleanUp(str(tmp_path / "debts"), run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, run)
     clean_up.note("eip", 1.0)
     clean_up.note("vip", 24.0)
     clean_up.step(at(37.0))
@@ -118,7 +109,7 @@ def running(now: float, **changes: Any) -> Sight:
 
 def test_a_failure_that_a_join_brought_back_is_forgotten_on_the_holder(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     for now in (10.0, 11.0, 12.0):
         clean_up.step(running(now))
     assert pacemaker.asked == ["--cleanup --resource eip --node n1"]
@@ -135,9 +126,9 @@ def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_
         {"words": {"eip": Word("started", 5.0)}},
         {"words": {"eip": Word("starting", 5.0)}},
     ]
-    for index, change in enumerate(changes):
+    for change in changes:
         pacemaker = Pacemaker()
-        clean_up = CleanUp(str(tmp_path / f"debts{index}"), pacemaker.run, quiet, 0.0)
+        clean_up = clean_up_in(tmp_path, pacemaker.run)
         for now in (10.0, 11.0, 12.0, 13.0):
             clean_up.step(dataclasses.replace(running(now), **change))
         assert not pacemaker.asked
@@ -145,7 +136,7 @@ def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_
 
 def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 1.0)
     for now in range(10, 40):
         clean_up.step(at(float(now), pacemaker_trouble="no answer"))
@@ -154,7 +145,7 @@ def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None
 
 def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
     for minute in range(1, 8):
         now = 60.0 * minute
@@ -167,7 +158,7 @@ def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Pat
 
 def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 1.0)
     served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
     for now in range(10, 300):
@@ -179,7 +170,7 @@ def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path)
 
 def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
-    clean_up = CleanUp(str(tmp_path / "debts"), pacemaker.run, quiet, 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 1.0)
     view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
     words = {"eip": Word("started", 0.0)}

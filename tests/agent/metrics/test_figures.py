@@ -7,6 +7,7 @@ from itertools import chain
 
 import pytest
 from agent.metrics.exported import ADDRESS, PEER, STATUS, WHOLE
+from eip_agent.calls.outcome import Outcome
 from eip_agent.metrics.figures import (
     METRICS,
     exposition,
@@ -15,7 +16,6 @@ from eip_agent.metrics.figures import (
     of_record,
     of_resources,
 )
-from eip_agent.remember.board import Outcome
 from eip_agent.remember.sight import NEVER, Chance, PacemakerView, Sight, Word
 
 

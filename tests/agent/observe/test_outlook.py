@@ -11,11 +11,11 @@ import pytest
 from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
 from eip_agent.calls.commands import Ended, NoAnswerError
-from eip_agent.conclude.view import CHANCE_SECONDS, with_chance
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.outlook import Outlook
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
+from eip_agent.report.contents import CHANCE_SECONDS, with_chance
 from eip_agent.settings import Settings
 from eip_contract.report import ResourceState
 

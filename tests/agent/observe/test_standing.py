@@ -43,7 +43,7 @@ class Node:
         monkeypatch.setattr("eip_agent.observe.looking.parse_crm_mon", lambda *_: self.shows)
         monkeypatch.setattr("eip_agent.observe.quorum.parse_quorum_mode", self._quorum_mode)
         words: Any = SimpleNamespace(
-            load=lambda _: {}, save=lambda _: None, take_notes=lambda *_: []
+            load=lambda _: {}, save=lambda _: None, drop_note=lambda *_: False
         )
         self.board = Board("n1", ME, words, quiet)
         self.table: Any = SimpleNamespace(get_status=None)

@@ -31,7 +31,7 @@ def quiet(*_: Any, **__: Any) -> None:
 def test_an_answer_counts_by_its_version(
     version: int, table: str, began: float, holder: str, status_at: float
 ) -> None:
-    words: Any = SimpleNamespace(load=lambda _now: {}, take_notes=lambda *_: [])
+    words: Any = SimpleNamespace(load=lambda _now: {}, drop_note=lambda *_: False)
     board = Board("n1", ME, words, quiet)
     state = State(board, Settings(cluster_id="web"), quiet)
     state.take(dataclasses.replace(status(PEER), version=5, table_id="t"), 10.0)
@@ -44,7 +44,7 @@ def test_an_answer_counts_by_its_version(
 
 def test_a_new_order_is_looked_at_at_once() -> None:
     """It may be over within a second, and Pacemaker has moved the resource by then."""
-    words: Any = SimpleNamespace(load=lambda _now: {}, take_notes=lambda *_: [])
+    words: Any = SimpleNamespace(load=lambda _now: {}, drop_note=lambda *_: False)
     board = Board("n1", ME, words, quiet)
     state = State(board, Settings(cluster_id="web"), quiet)
     state.take(status(ME), 1.0)

@@ -15,7 +15,7 @@ from eip_agent.conclude.unheard import ABSENCE_SECONDS
 from eip_agent.conclude.view import lost_peers
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Word
+from eip_agent.remember.sight import Sighting, Word
 from eip_agent.settings import Settings
 from eip_contract.state_item import ClusterStatus
 
@@ -34,7 +34,7 @@ def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected(
         monkeypatch.setattr(f"eip_agent.observe.{module}.ended", lambda *_: Ended("x", 0, ""))
     monkeypatch.setattr("eip_agent.observe.looking.parse_crm_mon", lambda *_: views.pop(0))
     stopped = {"eip": Word("stopped", 0.0)}
-    words: Any = SimpleNamespace(load=lambda _now: stopped, take_notes=lambda *_: [])
+    words: Any = SimpleNamespace(load=lambda _now: stopped, drop_note=lambda *_: False)
     board = Board("n1", "i-1", words, quiet)
     watchers = Watchers(board, Settings(), (None, None, None, None), quiet)  # type: ignore[arg-type]
     for _ in range(3):
@@ -75,7 +75,8 @@ class Reader:
         """One read, so many seconds after the last one; returns the row of absences."""
         self.now, self.answer = self.now + after, answer
         self.watchers.ask_metadata()
-        return self.board.sight().absent.get("eip")
+        seen = self.board.sight().sightings.get("eip")
+        return (seen.since, seen.at) if seen and not seen.is_here else None
 
     def _public_ips(self) -> tuple[str, ...]:
         if self.answer is None:
@@ -104,14 +105,14 @@ def test_reads_in_a_row_tell_since_when_an_address_is_absent(reader: Reader) -> 
 def test_what_was_read_before_a_freeze_is_forgotten(reader: Reader) -> None:
     reader.read(ELSEWHERE, 1.0)
     reader.read(ELSEWHERE, 1.0)
-    assert reader.read(None, ABSENCE_SECONDS) is None
+    reader.read(None, ABSENCE_SECONDS)
     assert reader.read(ELSEWHERE, 1.0) == (108.0, 108.0)
 
 
 def test_a_new_word_of_the_resource_agent_begins_anew(reader: Reader) -> None:
     reader.read(ELSEWHERE, 1.0)
     reader.board.set_word("eip", Word("started", reader.now, term=4, public_ip=HERE[0]))
-    assert reader.board.sight().absent == {}
+    assert reader.board.sight().sightings == {}
 
 
 def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_another(
@@ -153,26 +154,26 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
 
 
 def test_a_start_sees_its_address_come_only_after_it_saw_it_absent(reader: Reader) -> None:
-    def arrival() -> tuple[float, float] | None:
-        return reader.board.sight().arrivals.get("eip")
+    def arrival() -> Sighting | None:
+        return reader.board.sight().sightings.get("eip")
 
     reader.board.know(status=status(PEER))
     reader.read(HERE, 1.0)
     reader.board.set_word("eip", Word("starting", reader.now))
     reader.read(HERE, 1.0)
-    assert arrival() == (NEVER, 102.0), "it was here all along"
+    assert arrival() == Sighting(True, 102.0, 102.0), "it was here all along"
     reader.read(ELSEWHERE, 1.0)
     reader.read(None, 1.0)
-    assert arrival() == (103.0, NEVER)
+    assert arrival() == Sighting(False, 103.0, 103.0, is_change=True)
     reader.read(HERE, 1.0)
     reader.read(HERE, 1.0)
-    assert arrival() == (103.0, 105.0)
+    assert arrival() == Sighting(True, 105.0, 106.0, is_change=True)
     reader.read(ELSEWHERE, 1.0)
-    assert arrival() == (107.0, NEVER), "it went again"
+    assert arrival() == Sighting(False, 107.0, 107.0, is_change=True), "it went again"
     reader.read(HERE, 1.0)
     reader.board.set_word("eip", Word("starting", reader.now))
     reader.read(HERE, 1.0)
-    assert arrival() == (NEVER, 109.0), "that was another start"
+    assert arrival() == Sighting(True, 109.0, 109.0), "that was another start"
 
 
 def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> None:

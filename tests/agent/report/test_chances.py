@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import sight, with_view
-from eip_agent.conclude.view import CHANCE_SECONDS, with_chance
 from eip_agent.remember.sight import Chance
+from eip_agent.report.contents import CHANCE_SECONDS, with_chance
 from eip_contract.report import ResourceState
 
 STOPPED = ResourceState("stopped", 5)

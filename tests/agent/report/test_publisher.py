@@ -13,8 +13,8 @@ from agent.conclude.test_view import report
 from agent.fakes import wait_until
 from eip_agent.__main__ import _identity
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.metadata import Identity
-from eip_agent.remember.board import Outcome
 from eip_agent.report import publisher as publisher_module
 from eip_agent.report.publisher import Publisher
 
@@ -79,7 +79,7 @@ def test_another_kind_of_failure_is_said_after_five_minutes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now, lines = [1_000.0], []
-    monkeypatch.setattr("eip_agent.remember.board.time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr("eip_agent.calls.outcome.time", SimpleNamespace(monotonic=lambda: now[0]))
     outcome = Outcome("Publishing", lambda _sentence, **fields: lines.append(fields))
     for _ in range(86_400):
         outcome.failed("connect", "a")

@@ -9,10 +9,9 @@ from syslog import LOG_NOTICE, LOG_WARNING
 from typing import TYPE_CHECKING, Any, Callable
 
 from eip_agent import __version__
-from eip_agent.conclude.starts import start_verdict
-from eip_agent.conclude.verdicts import Verdict, monitor_verdict
-from eip_agent.remember.board import Board, age_seconds
-from eip_agent.remember.sight import NEVER, Word
+from eip_agent.conclude.verdicts import Verdict, monitor_verdict, start_verdict
+from eip_agent.remember.board import Board
+from eip_agent.remember.sight import NEVER, Sighting, Word
 
 if TYPE_CHECKING:
     from eip_agent.answer.server import Alive
@@ -148,7 +147,8 @@ class Operations:
             told = [
                 name for name, ip in shown.items() if not ip and s.words[name].state == "starting"
             ]
-            self._board.know(arrivals={**s.arrivals, **dict.fromkeys(told, (s.now, s.now))})
+            came = Sighting(is_here=True, since=s.now, at=s.now, is_change=True)
+            self._board.know(sightings={**s.sightings, **dict.fromkeys(told, came)})
         self._say("A person says that EC2 has moved the routes", resources=",".join(told))
         return {"outcome": "ok", "resources": told}
 
@@ -251,7 +251,7 @@ class Operations:
             "looking": s.pacemaker_trouble or "ok",
             "reading": s.status_trouble or "ok",
             "metadata": board.asking_metadata.trouble or "ok",
-            "keeping": self._clean_up.trouble or "ok",
+            "keeping": board.keeping.trouble or "ok",
             "lasts_seconds": {
                 **self._reporter.lasts_seconds(),
                 "publishing": board.publishing.lasts_seconds,
@@ -260,7 +260,7 @@ class Operations:
                 "metadata": board.asking_metadata.lasts_seconds,
                 "unregistered": _lasts(s, s.unregistered_since),
             },
-            "status_age_seconds": age_seconds(s, s.status_at),
+            "status_age_seconds": _lasts(s, s.status_at),
             "addresses": {
                 name: dataclasses.asdict(address)
                 for name, address in (status.addresses if status else {}).items()
@@ -286,7 +286,7 @@ def _is_back(s: Sight, resource: str, word: Word) -> bool:
 
 
 def _lasts(s: Sight, since: float | None) -> float | None:
-    return None if since is None else round(s.now - since, 1)
+    return None if since is None or since == NEVER else round(s.now - since, 1)
 
 
 def _seconds(timeout_ms: Any) -> float:

@@ -22,7 +22,7 @@ from typing import Any, Callable
 from eip_contract.document import read_object
 
 from eip_agent.answer.line import read_line
-from eip_agent.remember.board import Outcome
+from eip_agent.calls.outcome import Outcome
 
 _MAX_LINE = 4096
 _ASK_SECONDS = 2.0  # for the whole question, and as long for the answer to be taken

@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 
 from eip_contract.state_item import SETTLED
 
-from eip_agent.remember.sight import NEVER
+from eip_agent.remember.sight import NEVER, Sighting
 
 if TYPE_CHECKING:
     from eip_contract.state_item import AddressStatus
 
     from eip_agent.remember.sight import Sight
 
-READABLE_SECONDS = 15.0
 ABSENCE_SECONDS = 5.0
 UNREAD_SECONDS = 1.0
 """The state is read four times as often while a start waits."""
@@ -64,9 +63,9 @@ def has_arrived(s: Sight, resource: str, known_at: float) -> bool:
 
     No node can move an address: the arbiter put it here, for a claim of this node's, or a person.
     """
-    absent_at, here_at = s.arrivals.get(resource, (NEVER, NEVER))
-    came = absent_at > NEVER and here_at > max(s.words[resource].at, known_at)
-    return came and s.now - here_at >= UNREAD_SECONDS
+    seen = s.sightings.get(resource, Sighting())
+    came = seen.is_here and seen.is_change and seen.since > known_at
+    return came and s.now - seen.since >= UNREAD_SECONDS
 
 
 def has_stayed(
@@ -76,70 +75,28 @@ def has_stayed(
 
     So it is while a holder restarts its service, or was booted, and nobody can read the state.
     """
-    here_at = s.arrivals.get(resource, (NEVER, NEVER))[1]
-    is_here = here_at > NEVER and public_ip in (s.public_ips or ())
-    return is_here and s.now - max(here_at, known_at) >= lag_seconds
+    seen = s.sightings.get(resource, Sighting())
+    is_here = seen.is_here and public_ip in (s.public_ips or ())
+    return is_here and s.now - max(seen.since, known_at) >= lag_seconds
 
 
-def arrival_row(
-    s: Sight, resource: str, ips: tuple[str, ...] | None, asked: float
-) -> tuple[float, float] | None:
-    """When a waiting start's address was last seen absent here, and since when it is seen here.
-
-    One that was here all along was never seen absent, which alone tells nothing of this start.
-    """
-    word, address = s.words[resource], s.address(resource)
-    row = s.arrivals.get(resource)
-    if word.state != "starting" or address is None:
-        return None
-    if row is not None and max(row) <= word.at:
-        row = None  # of an earlier start
-    # Where that service never shows the address, a person may have told of it.
-    if ips is None or asked <= word.at or not address.shown_ip:
-        return row
-    if address.public_ip not in ips:
-        return (asked, NEVER)
-    absent_at, here_at = row or (NEVER, NEVER)
-    return (absent_at, asked if here_at == NEVER else here_at)
+def has_left(s: Sight, resource: str, after: float = NEVER) -> bool:
+    """Whether the metadata service has just said twice that the address is not here."""
+    seen = s.sightings.get(resource, Sighting())
+    is_new = s.now - seen.at < ABSENCE_SECONDS and seen.at >= after
+    return not seen.is_here and seen.at > seen.since and is_new
 
 
-def is_absent(s: Sight, resource: str, after: float) -> bool:
-    """Whether the metadata service has just said twice that the address is not here.
-
-    The row must end after the last status could be trusted: while that was true, an absence was
-    the metadata service's lag.
-    """
-    first, last = s.absent.get(resource, (NEVER, NEVER))
-    fresh = s.now - last < ABSENCE_SECONDS
-    return fresh and last > first and last >= max(after, s.status_at + READABLE_SECONDS)
-
-
-def has_left(s: Sight, resource: str) -> bool:
-    """Whether an address that the metadata service has shown here is there no more.
-
-    It has just said so twice; how late it says that something came does not matter any more.
-    """
-    first, last = s.absent.get(resource, (NEVER, NEVER))
-    return s.now - last < ABSENCE_SECONDS and last > first
-
-
-def absent_row(
-    s: Sight, resource: str, ips: tuple[str, ...] | None, asked: float
-) -> tuple[float, float] | None:
-    """The row of reads in which the metadata service says that a granted address is not here.
-
-    A read that failed neither adds to a row nor ends it; a long gap ends it, since a node that was
-    frozen must not believe what was said before.
-    """
-    word, address = s.words[resource], s.address(resource)
+def sighting(s: Sight, resource: str, ips: tuple[str, ...] | None, asked: float) -> Sighting | None:
+    """What is seen of a resource's address after one more read; `ips` is None if that failed."""
+    word, address, seen = s.words[resource], s.address(resource), s.sightings.get(resource)
     # A copy that was granted without its address misses none.
-    known = address.shown_ip if address and word.term is None else ""
-    expected = word.public_ip or known
-    row = s.absent.get(resource)
-    if row is not None and s.now - row[1] >= ABSENCE_SECONDS:
-        row = None
-    if ips is None:
-        return row
-    if word.state != "started" or not expected or expected in ips:
-        return None
-    return (row[0] if row else asked, asked)
+    expected = word.public_ip or (address.shown_ip if address and word.term is None else "")
+    if ips is None or asked <= word.at or not expected or word.state == "stopped":
+        return seen
+    is_here = expected in ips
+    if seen is None or seen.is_here != is_here:
+        return Sighting(is_here, asked, asked, is_change=seen is not None)
+    # A node that was frozen must not stop its service for what it read before.
+    goes_on = is_here or s.now - seen.at < ABSENCE_SECONDS
+    return Sighting(is_here, seen.since if goes_on else asked, asked, seen.is_change)

@@ -1,6 +1,6 @@
-"""Answers that rest on evidence: is a start granted, an address lost, a failure to be forgotten.
+"""The node obeys the arbiter's answer: is a start granted, an address lost, a failure forgotten?
 
-Pure functions of one `Sight`. "Someone else has it" and "nobody could say" are never one answer.
+"Someone else has it" and "nobody could say" are never one answer.
 """
 
 from __future__ import annotations
@@ -8,26 +8,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from eip_contract.answer import DENIED, FREE, HELD, OPEN, Answer
+from eip_contract.answer import DENIED, FREE, HELD, NO, OPEN, YOURS, Answer
 from eip_contract.state_item import SETTLED
 
-from eip_agent.conclude.unheard import (
-    READABLE_SECONDS,
-    has_left,
-    is_absent,
-)
-from eip_agent.conclude.view import (
-    SETTLED_STATES,
-    SETTLING_SECONDS,
-    holder_runs_it,
-    lost_peers,
-)
+from eip_agent.conclude import unheard
+from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, holder_runs_it, lost_peers
 from eip_agent.remember.sight import NEVER, Sight
 
 if TYPE_CHECKING:
     from eip_contract.state_item import AddressStatus
 
 
+READABLE_SECONDS = 15.0
 UNREGISTERED_SECONDS = 10.0
 """So long a first report may take to be in the state that is read."""
 
@@ -48,6 +40,29 @@ class Verdict:
     unread: bool = False
 
 
+def start_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
+    """The verdict on a start; `lag_seconds` is how far the metadata service may lag behind EC2."""
+    address, answer = s.address(resource), s.answer(resource)
+    table_id = s.status.table_id if s.status else ""
+    if address and (why := unheard.how_it_is_here(s, resource, address, lag_seconds)):
+        text = f"{address.public_ip} {why}"
+        return Verdict("granted", text, address.term, address.shown_ip, table_id, unread=True)
+    if address is None or answer is None:
+        return Verdict("waiting", unheard.why_unheard(s, resource))
+    text = s.sentence(address, answer)
+    if answer.reason == HELD:
+        return Verdict("granted", text, address.term, address.shown_ip, table_id)
+    # Without its address, nothing would tell this copy of a newer grant.
+    if answer.verdict == YOURS and s.now - s.status_at < unheard.JUST_READ_SECONDS:
+        return Verdict("granted", text, address.term, "", table_id)
+    # The nodes have joined again, and the holder may have no way to AWS to say so. Pacemaker does
+    # nothing else until this start has ended.
+    is_joined = s.pacemaker_at > s.words[resource].at and holder_runs_it(s, resource, address)
+    if is_joined and answer.verdict != NO:
+        return Verdict("refused", f"{text}; it runs there")
+    return Verdict("refused" if answer.verdict == NO else "waiting", text)
+
+
 def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
     """Whether a resource that was started here still has its address.
 
@@ -64,7 +79,9 @@ def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
                 return _as_holder(s, resource, address)
         elif _is_outlived(s, resource, address):
             return Verdict("lost", s.sentence(address, Answer(OPEN)), address.term)
-    if is_absent(s, resource, word.associated_at + lag_seconds):
+    # While the state could be trusted, an absence was the metadata service's lag.
+    after = max(word.associated_at + lag_seconds, s.status_at + READABLE_SECONDS)
+    if unheard.has_left(s, resource, after):
         text = f"the metadata service says that {word.public_ip} is not on this instance"
         return Verdict("lost", text, word.term)
     return Verdict("unknown", s.status_trouble or "nothing says otherwise", word.term)
@@ -92,7 +109,7 @@ def _is_outlived(s: Sight, resource: str, address: AddressStatus) -> bool:
     if word.unread:
         speaks = s.advanced_at.get(address.holder or "", NEVER) > word.at
         is_new = address.phase != SETTLED and address.term > (word.term or 0)
-        return has_left(s, resource) or (is_new and speaks)
+        return unheard.has_left(s, resource) or (is_new and speaks)
     if s.status is None or word.term is None:
         return s.status is not None
     if word.table_id == s.status.table_id:

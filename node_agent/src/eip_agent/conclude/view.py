@@ -1,37 +1,17 @@
-"""What a node makes of what it sees: states, suspects, pending claims, cadence and cause.
-
-Pure functions of one `Sight`; no clock, no input or output. The questions of the resource agent
-and of clean-up are answered in `verdicts`.
-"""
+"""What a node makes of Pacemaker's view: which peers are lost, and what runs where."""
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from eip_contract.fields import NAME
-from eip_contract.state_item import SETTLED
-
 if TYPE_CHECKING:
-    from eip_contract.report import NodeReport, ResourceState
     from eip_contract.state_item import AddressStatus
 
     from eip_agent.remember.sight import Sight
-    from eip_agent.settings import Settings
 
 SETTLING_SECONDS = 15.0
 """For so long Pacemaker's view may contradict the resource agent's last word."""
 
-
-URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
-"""How long a claim is repeated at the claim's cadence, and at the alert one: then it is no news."""
-
-DELIVERY_SECONDS = 3.0
-"""EventBridge and Lambda deliver within half a second as a rule."""
-
-CHANCE_SECONDS = 600.0
-"""For so long an answer of Pacemaker's scheduler counts after `outlook` last confirmed it."""
 
 SETTLED_STATES = ("online", "standby", "maintenance")
 """States in which Pacemaker's view of resources here is to be believed; a node that is joining
@@ -79,34 +59,6 @@ def resource_state(s: Sight, resource: str) -> str:
     return "stopped" if s.pacemaker_at - since > SETTLING_SECONDS else "started"
 
 
-def awaiting(s: Sight, states: Mapping[str, str]) -> tuple[str, ...]:
-    """Resources that run or start here without our knowing that the address is ours."""
-    return tuple(
-        resource
-        for resource, state in sorted(states.items())
-        if state == "starting" or (state == "started" and not _held(s, resource))
-    )
-
-
-def _held(s: Sight, resource: str) -> bool:
-    """Whether the address is ours, or also served at its holder."""
-    address = s.address(resource)
-    if address is None or address.holder is None:
-        return False
-    if address.holder == s.instance_id:
-        return True
-    return resource not in s.words and runs_there_as_well(s, resource, address)
-
-
-def runs_there_as_well(s: Sight, resource: str, address: AddressStatus) -> bool:
-    """Whether Pacemaker runs a resource here and on the holder, both in its sight.
-
-    Of one that is watched as it is, a clone that runs on every node, that is no split-brain.
-    """
-    running_on = s.pacemaker.running_on.get(resource, frozenset())
-    return s.node_name in running_on and holder_runs_it(s, resource, address)
-
-
 def holder_runs_it(s: Sight, resource: str, address: AddressStatus) -> bool:
     """Whether the holder is a member in sight on which Pacemaker already runs the resource."""
     name = s.holder_name(address)
@@ -116,138 +68,3 @@ def holder_runs_it(s: Sight, resource: str, address: AddressStatus) -> bool:
         and name not in lost_peers(s)
         and name in s.pacemaker.running_on.get(resource, frozenset())
     )
-
-
-def failing(s: Sight) -> tuple[str, ...]:
-    """What makes this node unhealthy now; a view that only stands tells how it was.
-
-    Whether bad health matters is Pacemaker's to say: by `allow-unhealthy-nodes`, or by a strategy
-    that weighs it against a base, it may well run the service here, and then it needs its address.
-    """
-    found = () if s.pacemaker_trouble else s.pacemaker.failing
-    is_tolerated = s.now - s.chances_at <= CHANCE_SECONDS and found == s.tolerated
-    return () if is_tolerated else found
-
-
-def cadence_seconds(
-    s: Sight,
-    settings: Settings,
-    suspects: frozenset[str],
-    pending: tuple[str, ...],
-    pending_seconds: float = 0.0,
-) -> float:
-    """How soon the next report follows when nothing changes.
-
-    `pending_seconds` is for how long the youngest of the pending claims has stood as it is.
-    """
-    if pending and pending_seconds < URGENT_SECONDS:
-        return settings.claim_seconds
-    if pending and pending_seconds < PRESSING_SECONDS:
-        return settings.alert_seconds
-    addresses = s.status.addresses.values() if s.status else ()
-    mine = [address for address in addresses if address.holder == s.instance_id]
-    # A move that was not finished is resumed by the next report.
-    challenged = any(each.is_contested or each.phase != SETTLED for each in mine)
-    # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
-    unseen = s.pacemaker_trouble or s.links_unread
-    troubled = s.pacemaker.state in ("unknown", "pending") or unseen
-    alert = suspects or challenged or troubled or any(_is_missed(s, name) for name in s.owed)
-    return settings.alert_seconds if alert else settings.calm_seconds
-
-
-def is_urgent(s: Sight, report: NodeReport) -> bool:
-    """Whether an address may come, go or stay by this very report."""
-    addresses = s.status.addresses.values() if s.status else ()
-    contested = any(
-        each.holder == s.instance_id and (each.is_contested or each.phase != SETTLED)
-        for each in addresses
-    )
-    return report.raises_alarm or report.cause == "release" or contested
-
-
-def is_unheard(s: Sight, report: NodeReport, taken_at: float) -> bool:
-    """Whether a report that AWS took did not come to the state: it hangs on the way there.
-
-    One of an instance that the state does not have never comes there.
-    """
-    known = s.status.last_reports.get(s.instance_id) if s.status else None
-    was_read = s.status_at > taken_at + DELIVERY_SECONDS
-    return known is not None and was_read and known < (report.incarnation, report.seq)
-
-
-def _is_missed(s: Sight, resource: str) -> bool:
-    """Whether a refused start may be all that keeps a resource, which runs nowhere, from running.
-
-    What refused it may end at any time, and each report is what the control plane acts upon.
-    """
-    return s.pacemaker.state in SETTLED_STATES and not s.pacemaker.running_on.get(resource)
-
-
-def group_of(s: Sight, resource: str) -> str:
-    """Pacemaker's group around a resource, if another watched resource is in it too."""
-    tops = s.pacemaker.tops
-    members = [name for name, top in tops.items() if top == tops.get(resource)]
-    if len(members) <= 1:
-        return ""
-    # A report cannot carry every name that Pacemaker allows.
-    return tops[resource] if NAME.match(tops[resource]) else min(members)
-
-
-def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
-    """A resource's state with what Pacemaker's scheduler would make of it; nothing while unread.
-
-    An answer is about the view that it came with: where that is no longer to be believed, none is.
-    """
-    chance = s.chances.get(resource)
-    old = s.now - s.chances_at > CHANCE_SECONDS
-    if chance is None or old or s.pacemaker.state not in SETTLED_STATES:
-        return state
-    return dataclasses.replace(
-        state,
-        could_run=chance.could_run,
-        next_node=chance.next_node,
-        why_not=chance.why_not,
-    )
-
-
-def news(report: NodeReport) -> tuple[object, ...]:
-    """What of a report is worth telling at once: all but counters, durations and clocks."""
-    return (
-        dataclasses.replace(report.pacemaker, dc=None),  # an election alone decides nothing
-        tuple(suspect.node_name for suspect in report.suspects),
-        tuple(
-            (name, dataclasses.replace(entry, for_ms=0))
-            for name, entry in sorted(report.resources.items())
-        ),
-        report.awaiting,
-        report.failing,
-        report.public_ips,
-        report.order,
-        report.next_report_within_ms,
-    )
-
-
-def cause(before: NodeReport | None, report: NodeReport) -> str:
-    """Why a report is sent, the weightiest change first."""
-    if before is None:
-        return "claim" if report.awaiting else "membership"
-    if set(report.awaiting) - set(before.awaiting):
-        return "claim"
-    running = ("started", "starting")
-    for name, entry in report.resources.items():
-        earlier = before.resources.get(name)
-        if earlier is not None and earlier.state in running and entry.state == "stopped":
-            return "release"
-    peers = {entry.node_name for entry in before.suspects}
-    checks = (
-        ("operator", report.order != before.order),
-        ("membership", report.pacemaker != before.pacemaker),
-        ("membership", {entry.node_name for entry in report.suspects} != peers),
-        ("resource", _states(report) != _states(before)),
-        ("health", (report.failing, report.public_ips) != (before.failing, before.public_ips)),
-    )
-    return next((name for name, changed in checks if changed), "heartbeat")
-
-
-def _states(report: NodeReport) -> dict[str, str]:
-    return {name: entry.state for name, entry in report.resources.items()}

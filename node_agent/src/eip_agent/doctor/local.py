@@ -82,8 +82,8 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
         text = "EventBridge has taken no report of this agent so far, nor refused one"
         yield failure("Publishing", text, "wait some seconds, then run doctor again")
     if answer.get("keeping", "ok") != "ok":
-        text = f"the state folder cannot be written ({answer['keeping']}): a restart of the agent"
-        text += " forgets which refused starts Pacemaker is to forget"
+        text = f"the state folder cannot be written ({answer['keeping']}):"
+        text += " `eip-agent break-glass` needs it"
         yield warning("Agent", text, "look at the disk, and at `state_dir`")
     down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
     if down:

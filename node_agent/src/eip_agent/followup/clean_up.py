@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
-import threading
 from dataclasses import dataclass
 from syslog import LOG_WARNING
-from typing import TYPE_CHECKING, Callable
+from typing import TYPE_CHECKING
 
+from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import (
     failure_came_back,
     failure_is_gone,
@@ -15,11 +14,10 @@ from eip_agent.conclude.verdicts import (
     may_start_again,
 )
 from eip_agent.conclude.view import holder_runs_it, resource_state
-from eip_agent.followup.asking import Run, Say
-from eip_agent.remember.memory import read_json, replace_file
 from eip_agent.remember.sight import NEVER
 
 if TYPE_CHECKING:
+    from eip_agent.remember.memory import Words
     from eip_agent.remember.sight import Sight
 
 _STABLE_SECONDS = 2.0
@@ -29,8 +27,6 @@ the holder needs so long to be heard again."""
 _PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 5.0, 300.0
 _RETURN_SECONDS = 60.0
 """So long after its news was lost in a join, a failure may be shown again."""
-
-_SAVE_AGAIN_SECONDS, _SAVED_SECONDS = 1.0, 3600.0
 
 
 @dataclass
@@ -46,16 +42,13 @@ class CleanUp:
     """Remembers refused starts, and has Pacemaker forget each one when the arbiter says so."""
 
     def __init__(
-        self, path: str, run: Run, say: Say, now: float, take_notes: Callable[[], list[str]] = list
+        self, words: Words, watched: tuple[str, ...], run: Run, say: Say, now: float
     ) -> None:
-        self._path, self._run, self._say, self._take_notes = path, run, say, take_notes
-        self._debts = {name: _Debt(now) for name in read_json(path)}
+        self._words, self._watched, self._run, self._say = words, watched, run, say
+        self._debts = {name: _Debt(now) for name in watched if words.has_note("failed", name)}
         self._tried_at: dict[str, float] = {}
         self._pauses: dict[str, float] = {}
         self._gone_at: dict[str, float] = {}
-        # Written at once, so that a folder that cannot be written is known before it is needed.
-        self._unsaved, self.trouble = True, ""
-        self.save_wake = threading.Event()
 
     @property
     def resources(self) -> list[str]:
@@ -65,17 +58,14 @@ class CleanUp:
     def note(self, resource: str, now: float) -> None:
         """Remembers that the resource failed here since it was not granted."""
         self._debts[resource] = _Debt(now)
-        self._changed()
+        self._words.leave_note("failed", resource)
 
     def step(self, s: Sight) -> None:
         """Cleans up what may be cleaned up now."""
-        for resource in self._take_notes():
-            self._say(
-                "The resource agent reported a failure while the agent was away", resource=resource
-            )
-            self.note(resource, s.now)
-        for resource in s.words:
-            if resource not in self._debts and self._came_back(s, resource):
+        for resource in self._watched:
+            if resource in self._debts:
+                self._words.leave_note("failed", resource)  # there may have been no room for it
+            elif self._words.has_note("failed", resource) or self._came_back(s, resource):
                 self.note(resource, s.now)
         for resource, debt in list(self._debts.items()):
             if failure_is_gone(s, resource, debt.noted_at):
@@ -84,7 +74,7 @@ class CleanUp:
                     del self._debts[resource]
                     self._gone_at[resource] = s.now
                     self._pauses.pop(resource, None)
-                    self._changed()
+                    self._words.drop_note("failed", resource)
             elif self._is_due(s, resource, debt):
                 self._clean_up(s, resource, debt)
 
@@ -123,28 +113,3 @@ class CleanUp:
             # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
             self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
             self._say("Pacemaker forgets the refused start", resource=resource)
-
-    def _changed(self) -> None:
-        self._unsaved = True
-        self.save_wake.set()
-
-    def save(self) -> float:
-        """Writes what is owed to the disk; returns the seconds until that should be tried again.
-
-        A disk may hang: this has a thread of its own, so that nobody's answer, and no call of
-        Pacemaker, waits for it. What is owed is known meanwhile.
-        """
-        if not self._unsaved:
-            return _SAVED_SECONDS
-        self._unsaved = False
-        try:
-            replace_file(self._path, json.dumps(dict.fromkeys(list(self._debts), "start")))
-        except OSError as error:
-            self._unsaved = True
-            if not self.trouble:
-                text = "Refused starts could not be kept on disk"
-                self._say(text, priority=LOG_WARNING, reason=error)
-            self.trouble = error.strerror or str(error)
-            return _SAVE_AGAIN_SECONDS
-        self.trouble = ""
-        return _SAVED_SECONDS

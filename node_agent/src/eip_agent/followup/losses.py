@@ -8,7 +8,7 @@ from eip_agent.conclude.verdicts import is_behind_a_cut, is_seen_now, runs_twice
 from eip_agent.remember.sight import NEVER
 
 if TYPE_CHECKING:
-    from eip_agent.followup.asking import Run, Say
+    from eip_agent.calls.commands import Run, Say
     from eip_agent.remember.sight import Sight
 
 _MONITORED_SECONDS, _LOOK_AGAIN_SECONDS = 20.0, 10.0

@@ -20,7 +20,7 @@ from eip_agent.remember.sight import NEVER, Chance
 if TYPE_CHECKING:
     from eip_contract.state_item import AddressStatus
 
-    from eip_agent.followup.asking import Run, Say
+    from eip_agent.calls.commands import Run, Say
     from eip_agent.remember.sight import Sight
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0

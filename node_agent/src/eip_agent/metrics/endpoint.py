@@ -14,7 +14,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any, Callable
 
-from eip_agent.remember.board import Outcome
+from eip_agent.calls.outcome import Outcome
 
 LOOPBACK = "127.0.0.1"
 REQUEST_SECONDS, REQUEST_BYTES = 2.0, 8192

@@ -14,8 +14,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent import __version__
+from eip_agent.calls.outcome import Outcome
 from eip_agent.metrics import figures
-from eip_agent.remember.board import Outcome
 
 if TYPE_CHECKING:
     from eip_agent.calls.aws import Clock

@@ -17,7 +17,7 @@ from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 from eip_agent.remember.sight import NEVER
 
 if TYPE_CHECKING:
-    from eip_agent.remember.board import Outcome
+    from eip_agent.calls.outcome import Outcome
     from eip_agent.remember.sight import Sight
 
 PREFIX = "eip_agent_"

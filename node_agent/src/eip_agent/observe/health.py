@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Callable, Optional
 from urllib.parse import urlsplit
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
-from eip_agent.remember.board import Outcome
+from eip_agent.calls.outcome import Outcome
 
 if TYPE_CHECKING:
     from eip_agent.settings import Settings

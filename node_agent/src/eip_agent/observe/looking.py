@@ -11,8 +11,8 @@ import shlex
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.pacemaker import NO_XML, own_nodes, parse_crm_mon
-from eip_agent.remember.board import Outcome
 
 if TYPE_CHECKING:
     from eip_agent.calls.commands import Ended

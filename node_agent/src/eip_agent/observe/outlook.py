@@ -22,11 +22,11 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError, ended
+from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.quorum import votes
 from eip_agent.observe.scheduler import answers, unanswered
-from eip_agent.remember.board import Outcome
 from eip_agent.remember.sight import NEVER
 
 if TYPE_CHECKING:

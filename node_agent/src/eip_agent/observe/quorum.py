@@ -11,8 +11,8 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.pacemaker import parse_quorum_mode
-from eip_agent.remember.board import Outcome
 from eip_agent.remember.sight import NEVER, PacemakerView
 
 if TYPE_CHECKING:

@@ -10,7 +10,8 @@ import time
 from typing import TYPE_CHECKING, Any, Callable
 
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.conclude.unheard import absent_row, arrival_row
+from eip_agent.calls.outcome import Outcome
+from eip_agent.conclude.unheard import sighting
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers
 from eip_agent.observe.controller import Controller
 from eip_agent.observe.corosync import CommandLinks, LibraryLinks, NoReadingError
@@ -18,7 +19,7 @@ from eip_agent.observe.looking import Looking
 from eip_agent.observe.probes import Probes
 from eip_agent.observe.quorum import QuorumMode
 from eip_agent.observe.state import State
-from eip_agent.remember.board import Board, Outcome
+from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER, PacemakerView, Sight, Word
 
 if TYPE_CHECKING:
@@ -72,9 +73,10 @@ class Watchers:
             if seen.node_name:
                 self._board.know(node_name=seen.node_name)
             before = self._board.sight()
-            for resource in self._board.words.take_notes("released", self._settings.resources):
-                self._say("The resource was stopped while the agent was away", resource=resource)
-                self._board.set_word(resource, Word("stopped", began))
+            for name in self._settings.resources:
+                if self._board.words.drop_note("released", name):
+                    self._say("The resource was stopped while the agent was away", resource=name)
+                    self._board.set_word(name, Word("stopped", began))
             self._note_reading(seen, gone=before.corosync_gone)
             if seen.state not in _UNREADABLE:
                 facts = self._facts(before, seen, began)
@@ -231,12 +233,11 @@ class Watchers:
             self._public_changed()
         with self._board.changed:
             s = self._board.sight()
-            rows = {name: absent_row(s, name, ips, asked) for name in s.words}
-            absent = {name: row for name, row in rows.items() if row}
-            arrivals = {name: row for name in s.words if (row := arrival_row(s, name, ips, asked))}
-            self._board.know(public_ips=ips, absent=absent, arrivals=arrivals)
+            seen = {name: each for name in s.words if (each := sighting(s, name, ips, asked))}
+            self._board.know(public_ips=ips, sightings=seen)
+        absent = any(not each.is_here for each in seen.values())
         fresh = any(s.now - word.associated_at < _FRESH_GRANT_SECONDS for word in s.words.values())
-        odd = ips is None or bool(absent) or _is_missed(s, ips) or _is_disputed(s)
+        odd = ips is None or absent or _is_missed(s, ips) or _is_disputed(s)
         near = fresh or _starting(s) or odd
         return self._settings.alert_seconds if near else self._settings.calm_seconds
 

@@ -11,49 +11,11 @@ import time
 from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Any, Callable
 
-from eip_agent.remember.sight import NEVER, Sight, Word
+from eip_agent.calls.outcome import Outcome
+from eip_agent.remember.sight import Sight, Word
 
 if TYPE_CHECKING:
     from eip_agent.remember.memory import Words
-
-
-_SAY_AGAIN_SECONDS = 300.0
-
-
-class Outcome:
-    """Whether calls of one kind succeed; says a sentence when that changes."""
-
-    def __init__(self, what: str, say: Callable[..., None]) -> None:
-        self._what, self._say = what, say
-        self.trouble = ""
-        self._kind, self._said_at = "", NEVER
-        self.since, self.succeeded_at = 0.0, NEVER
-        """When the present trouble began, and when a call succeeded last."""
-
-    @property
-    def lasts_seconds(self) -> float | None:
-        """For how long the calls have failed, None while they succeed."""
-        return round(time.monotonic() - self.since, 1) if self.trouble else None
-
-    def failed(self, kind: str, message: str) -> None:
-        """Notes a failure; the first is said, and another kind of it now and then.
-
-        The kinds of one outage may alternate for a day.
-        """
-        now = time.monotonic()
-        if not self.trouble:
-            self.since = now
-        if not self.trouble or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
-            self._say(f"{self._what} fails", priority=LOG_WARNING, reason=message)
-            self._kind, self._said_at = kind, now
-        self.trouble = message
-
-    def succeeded(self) -> None:
-        """Notes a success."""
-        if self.trouble:
-            seconds = f"{time.monotonic() - self.since:.1f}"
-            self._say(f"{self._what} succeeds again", after_seconds=seconds)
-        self._kind, self.trouble, self.succeeded_at = "", "", time.monotonic()
 
 
 class Board:
@@ -73,6 +35,7 @@ class Board:
         self.reading = Outcome("Reading the state", say)
         self.looking = Outcome("Asking Pacemaker", say)
         self.asking_metadata = Outcome("Asking the metadata service", say)
+        self.keeping = Outcome("Writing to the state folder", say)
         self.observer_wake = threading.Event()
         self.status_wake = threading.Event()
         self.metadata_wake = threading.Event()
@@ -122,21 +85,13 @@ class Board:
                 self.words.save(words)
             except OSError as error:
                 # What was said counts now; only a restart would not know of it.
-                self._say(
-                    "The resource agent's word could not be kept",
-                    priority=LOG_WARNING,
-                    reason=error,
-                )
-            absent = {name: row for name, row in self._sight.absent.items() if name != resource}
-            self.know(words=words, absent=absent)
+                text = "The resource agent's word could not be kept"
+                self._say(text, priority=LOG_WARNING, reason=error)
+            seen = {name: each for name, each in self._sight.sightings.items() if name != resource}
+            self.know(words=words, sightings=seen)
 
     def wait(self, seconds: float) -> None:
         """Waits for news, at most so long."""
         with self.changed:
             if seconds > 0:
                 self.changed.wait(seconds)
-
-
-def age_seconds(s: Sight, at: float) -> float | None:
-    """How long ago something was, or None for never."""
-    return None if at == NEVER else round(s.now - at, 1)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 from dataclasses import dataclass
-from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
 
 from eip_contract.state_item import ClusterStatus, read_status
@@ -54,13 +53,11 @@ def read_last_known(path: str, cluster_id: str) -> LastKnown | None:
 class Keeper:
     """Writes the state when it tells something new, and each minute how recent it is."""
 
-    def __init__(
-        self, board: Board, settings: Settings, now_ms: Callable[[], int], say: Callable[..., None]
-    ) -> None:
-        self._board, self._settings, self._now_ms, self._say = board, settings, now_ms, say
+    def __init__(self, board: Board, settings: Settings, now_ms: Callable[[], int]) -> None:
+        self._board, self._settings, self._now_ms = board, settings, now_ms
         self._path = path_of(settings.state_dir)
         self._kept: object = None
-        self._kept_at, self._trouble = NEVER, False
+        self._kept_at = NEVER
 
     def recall(self) -> None:
         """Puts on the board what an earlier agent of this instance knew, as an old reading."""
@@ -86,11 +83,8 @@ class Keeper:
         try:
             replace_file(self._path, json.dumps(raw))
         except OSError as error:
-            if not self._trouble:
-                text = "The last known state cannot be kept: `eip-agent break-glass` needs it"
-                self._say(text, priority=LOG_WARNING, reason=error)
-            self._trouble = True
+            self._board.keeping.failed("disk", error.strerror or str(error))
         else:
-            self._trouble = False
-        self._kept, self._kept_at = told, s.status_at
+            self._board.keeping.succeeded()
+            self._kept, self._kept_at = told, s.status_at
         return _LOOK_SECONDS

@@ -98,6 +98,19 @@ class Word:
 
 
 @dataclass(frozen=True)
+class Sighting:
+    """Reads of the metadata service that agree whether an address is here: from `since` to `at`.
+
+    `is_change`: an earlier read, after the resource agent's last word, said the opposite.
+    """
+
+    is_here: bool = False
+    since: float = NEVER
+    at: float = NEVER
+    is_change: bool = False
+
+
+@dataclass(frozen=True)
 class Sight:
     """All that one look at the world rests on; times are this machine's monotonic seconds.
 
@@ -112,10 +125,7 @@ class Sight:
     those of the last settled view, `contradicted_since` tells since when Pacemaker has shown a
     resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
     `owed` are resources with a refused start that Pacemaker is yet to forget.
-    `advanced_at` tells for each instance when its last report was seen to advance, `absent`
-    for each resource when the metadata service first and last said, in one row of reads, that its
-    address is not here, `arrivals` for each one that starts when the metadata service last said so
-    since the start began, and since when it has said that the address is here (`NEVER` for never).
+    `advanced_at` tells for each instance when its last report was seen to advance.
     `unregistered_since`: since when the state, as far as it could be
     read, does not have this instance, None while it does. `publish_trouble` and `status_trouble`
     are empty while the control plane answers, `pacemaker_trouble` while Pacemaker does.
@@ -144,8 +154,7 @@ class Sight:
     unregistered_since: float | None = None
     advanced_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     public_ips: tuple[str, ...] | None = None
-    absent: Mapping[str, tuple[float, float]] = dataclasses.field(default_factory=dict)
-    arrivals: Mapping[str, tuple[float, float]] = dataclasses.field(default_factory=dict)
+    sightings: Mapping[str, Sighting] = dataclasses.field(default_factory=dict)
     owed: frozenset[str] = frozenset()
     pacemaker_trouble: str = ""
     publish_trouble: str = ""

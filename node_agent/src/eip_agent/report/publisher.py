@@ -16,7 +16,7 @@ from eip_agent.calls.channel import ExchangeError
 if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
-    from eip_agent.remember.board import Outcome
+    from eip_agent.calls.outcome import Outcome
 
 
 _CHANCE_SECONDS = 0.15

@@ -19,6 +19,7 @@ from eip_contract.report import (
 
 from eip_agent.conclude import view
 from eip_agent.remember.sight import NEVER
+from eip_agent.report import contents
 
 if TYPE_CHECKING:
     from eip_agent.followup.orders import Orders
@@ -30,7 +31,10 @@ if TYPE_CHECKING:
 
 
 class Reporter:
-    """The order of this node's reports; every method may be called from any thread."""
+    """The order of this node's reports; every method may be called from any thread.
+
+    `incarnation` is the agent's start in seconds since the epoch, by AWS's clock.
+    """
 
     def __init__(
         self,
@@ -62,7 +66,7 @@ class Reporter:
     def _keep_ahead(self, s: Sight) -> bool:
         """Goes on above what the table has of this node, where that is ahead; tells whether it was.
 
-        A clock that was wrong, a lost state folder or somebody else's report did that. The control
+        A clock that was wrong, a quick restart or somebody else's report did that. The control
         plane takes in only what is newer than it has, so that this node would not be heard; nor
         would one that it has forgotten meanwhile.
         """
@@ -70,13 +74,15 @@ class Reporter:
         known = reports.get(s.instance_id, (0, 0))
         if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
             return False
-        self.passed_over = f"{known[0]}.{known[1]}"
-        self._say(
-            "The control plane has a later report of this node than this agent has sent",
-            priority=LOG_WARNING,
-            report=self.passed_over,
-            own=f"{self._incarnation}.{self._next_seq}",
-        )
+        # An agent that restarts within a second finds its own last life there.
+        if self._next_seq or known[0] > self._incarnation + 1:
+            self.passed_over = f"{known[0]}.{known[1]}"
+            self._say(
+                "The control plane has a later report of this node than this agent has sent",
+                priority=LOG_WARNING,
+                report=self.passed_over,
+                own=f"{self._incarnation}.{self._next_seq}",
+            )
         self._incarnation, self._next_seq = known[0] + 1, 0
         return True
 
@@ -86,10 +92,10 @@ class Reporter:
             s = self._board.sight()
             unheard = self._keep_ahead(s)
             report = self._draft(s)
-            news = self.last is None or unheard or view.news(report) != view.news(self.last)
+            news = self.last is None or unheard or contents.news(report) != contents.news(self.last)
             if news or time.monotonic() >= self._due_at():
-                self._send(report, urgent=view.is_urgent(s, report), repeated=not news)
-            elif (taken := self._publisher.taken) and view.is_unheard(s, *taken):
+                self._send(report, urgent=contents.is_urgent(s, report), repeated=not news)
+            elif (taken := self._publisher.taken) and contents.is_unheard(s, *taken):
                 self._publisher.offer_second(taken[0])
             return self._due_at() - time.monotonic()
 
@@ -137,10 +143,10 @@ class Reporter:
             self._for_ms(f"peer {name}", "lost" if name in suspects else "seen", s.now)
         shown_ms = self._for_ms("pacemaker", s.pacemaker.state, s.now)
         self._for_ms("quorum", str(s.pacemaker.quorate), s.now)
-        self._for_ms("health", ",".join(view.failing(s)), s.now)
-        pending = view.awaiting(s, states)
+        self._for_ms("health", ",".join(contents.failing(s)), s.now)
+        pending = contents.awaiting(s, states)
         claimed_for = self._claimed_for_seconds(s, suspects, pending)
-        within = view.cadence_seconds(s, self._settings, suspects, pending, claimed_for)
+        within = contents.cadence_seconds(s, self._settings, suspects, pending, claimed_for)
         report = NodeReport(
             cluster_id=self._settings.cluster_id,
             node_name=s.node_name,
@@ -164,19 +170,19 @@ class Reporter:
             ),
             resources={n: self._resource(s, n, state, shown_ms) for n, state in states.items()},
             awaiting=pending,
-            failing=view.failing(s),
+            failing=contents.failing(s),
             public_ips=_shown(s),
             order=self._orders.progress,
         )
-        return dataclasses.replace(report, cause=view.cause(self.last, report))
+        return dataclasses.replace(report, cause=contents.cause(self.last, report))
 
     def _resource(self, s: Sight, name: str, state: str, shown_ms: int) -> ResourceState:
         word, claim = s.words.get(name), None
         if name in s.owed or (word and word.state == "starting"):
             claim = word.claim[1] if word and word.claim[0] == self._incarnation else 0
         for_ms = self._lasts_ms(s, name, state, shown_ms)
-        said = ResourceState(state, for_ms, claim=claim, group=view.group_of(s, name))
-        return view.with_chance(s, name, said)
+        said = ResourceState(state, for_ms, claim=claim, group=contents.group_of(s, name))
+        return contents.with_chance(s, name, said)
 
     def lasts_seconds(self) -> dict[str, float]:
         """For how long each state has been what it is: `pacemaker`, `quorum` and `health`."""

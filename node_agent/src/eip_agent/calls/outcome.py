@@ -1,0 +1,45 @@
+"""Whether the calls of one kind succeed, for the log, the status and the metrics."""
+
+from __future__ import annotations
+
+import time
+from syslog import LOG_WARNING
+from typing import Callable
+
+_SAY_AGAIN_SECONDS = 300.0
+
+
+class Outcome:
+    """Whether calls of one kind succeed; says a sentence when that changes."""
+
+    def __init__(self, what: str, say: Callable[..., None]) -> None:
+        self._what, self._say = what, say
+        self.trouble = ""
+        self._kind, self._said_at = "", float("-inf")
+        self.since, self.succeeded_at = 0.0, float("-inf")
+        """When the present trouble began, and when a call succeeded last."""
+
+    @property
+    def lasts_seconds(self) -> float | None:
+        """For how long the calls have failed, None while they succeed."""
+        return round(time.monotonic() - self.since, 1) if self.trouble else None
+
+    def failed(self, kind: str, message: str) -> None:
+        """Notes a failure; the first is said, and another kind of it now and then.
+
+        The kinds of one outage may alternate for a day.
+        """
+        now = time.monotonic()
+        if not self.trouble:
+            self.since = now
+        if not self.trouble or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
+            self._say(f"{self._what} fails", priority=LOG_WARNING, reason=message)
+            self._kind, self._said_at = kind, now
+        self.trouble = message
+
+    def succeeded(self) -> None:
+        """Notes a success."""
+        if self.trouble:
+            seconds = f"{time.monotonic() - self.since:.1f}"
+            self._say(f"{self._what} succeeds again", after_seconds=seconds)
+        self._kind, self.trouble, self.succeeded_at = "", "", time.monotonic()
