@@ -17,13 +17,7 @@ Metadata:
 
 Parameters:
   # Every value within the bounds keeps the timing rule of docs/timing.md.
-  # CloudFormation refuses a value outside them before anything changes; the functions check again.
-  StartTimeoutSeconds:
-    Type: Number
-    Default: 60
-    MinValue: 20
-    MaxValue: 600
-    Description: Start timeout of the Pacemaker resources in seconds. If it differs between nodes, the lowest
+  # CloudFormation refuses a value outside them before anything changes.
   DriftSeconds:
     Type: Number
     Default: 15
@@ -111,11 +105,9 @@ Globals:
         STACK_NAME: !Ref AWS::StackName
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
-        START_TIMEOUT_SECONDS: !Ref StartTimeoutSeconds
         DRIFT_SECONDS: !Ref DriftSeconds
         FLAP_MOVES: !Ref FlapMoves
         FLAP_WINDOW_SECONDS: !Ref FlapWindowSeconds
-        FUNCTION_TIMEOUT_SECONDS: "9"
         ROUTES: !Ref OverlayAddresses
         ROUTES_ROLE: !Ref RouteTablesRole
 

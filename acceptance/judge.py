@@ -254,7 +254,7 @@ class _Asked:
 _ASKED = (
     _Asked("EC2_READ_SECONDS", READ_SECONDS, 1, ("associate", "replace_route"), ("most",)),
     _Asked("metadata_lag_seconds", METADATA_LAG_SECONDS, 5, ("metadata_lag",), ("came", "went")),
-    _Asked("StartTimeoutSeconds", START_TIMEOUT_SECONDS, 10, ("way_ipv4",), ("came",), 20),
+    _Asked("start timeout", START_TIMEOUT_SECONDS, 10, ("way_ipv4",), ("came",), 20),
 )
 _NO_FIT = "does not fit this account's EC2: please open an issue"
 

@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import timing_rule
+from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
 from eip_agent.settings import Settings, load_settings
 from eip_arbiter.arbitrate.moving import TOLD_MS
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 from eip_arbiter.watch.drifting import DESCRIBED_LATE_MS
-from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from acceptance import judge, product, rows
 from acceptance.judge import Outage, outage
@@ -20,7 +21,6 @@ from acceptance.rows import QUESTIONS, Row
 from acceptance.waiting import Pace
 
 ROOT = Path(__file__).parents[2]
-TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())
 
 
 def changes(*seen: tuple[float, bool]) -> list[dict[str, Any]]:
@@ -161,30 +161,23 @@ def test_settings_are_raised_to_twice_of_what_was_seen_and_something() -> None:
     assert values(slow) == {
         "EC2_READ_SECONDS": 6,
         "metadata_lag_seconds": 65,
-        "StartTimeoutSeconds": 80,
+        "start timeout": 80,
     }
 
 
-def deployed(name: str, value: int) -> list[str]:
+def fits(name: str, value: int) -> bool:
     """What the product itself says of a value; independent of what the run asks it."""
-    declared = TEMPLATE["Parameters"]
     call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
-    start = declared["StartTimeoutSeconds"]
-    start_seconds = start["Default"]
+    start_seconds = START_TIMEOUT_SECONDS
     if name == "EC2_READ_SECONDS":
         call_ms += 1000 * (value - EC2_READ_SECONDS)
-    elif name == "StartTimeoutSeconds":
-        assert start["MinValue"] <= value <= start["MaxValue"]
+    elif name == "start timeout":
         start_seconds = value
     else:
         environment = {"EIP_AGENT_METADATA_LAG_SECONDS": str(value)}
         needed = {"EIP_AGENT_CLUSTER_ID": "c", "EIP_AGENT_BUS": "b", "EIP_AGENT_TABLE": "tab"}
         assert load_settings(os.devnull, {**environment, **needed}).metadata_lag_seconds == value
-    return Policy(
-        start_timeout_ms=1000 * start_seconds,
-        function_timeout_ms=1000 * TEMPLATE["Globals"]["Function"]["Timeout"],
-        ec2_call_ms=call_ms,
-    ).problems()
+    return timing_rule.holds(Policy(ec2_call_ms=call_ms), start_seconds)
 
 
 @pytest.mark.parametrize("seconds", [0.5, 2.4, 2.6, 3.0, 3.01, 3.2, 4.4, 5.2, 44.0, 160.0, 290.0])
@@ -200,7 +193,7 @@ def test_a_value_that_is_advised_is_one_that_the_product_takes_and_a_row_without
             assert "does not fit" in row.measured
         else:
             assert setting.value >= 2 * seconds
-            assert deployed(setting.name, setting.value) == []
+            assert fits(setting.name, setting.value)
 
 
 def test_a_read_time_is_enough_for_the_slower_of_both_calls() -> None:
@@ -222,7 +215,7 @@ def test_a_read_time_that_the_function_has_no_time_for_is_not_advised() -> None:
     [
         (lag(None, 3.0), "metadata_lag_seconds", "more than 90 s: metadata_lag was not over"),
         (lag(3.0, None), "metadata_lag_seconds", "more than 600 s"),
-        (way(Outage(None, 45)), "StartTimeoutSeconds", "more than 110 s"),
+        (way(Outage(None, 45)), "start timeout", "more than 110 s"),
     ],
 )
 def test_where_a_wait_ran_out_more_than_it_is_asked_for(
@@ -244,7 +237,6 @@ def test_a_wait_is_told_for_the_half_that_it_was_for() -> None:
     ("name", "taken", "refused", "told"),
     [
         ("EC2_READ_SECONDS", 6, 7, "must be below the function timeout"),
-        ("StartTimeoutSeconds", 600, 601, "may be 20 to 600"),
         ("metadata_lag_seconds", 300, 301, "up to 300"),
     ],
 )
@@ -263,7 +255,6 @@ def test_the_longest_time_that_is_expected_is_half_of_what_the_product_takes() -
 
 
 def test_the_defaults_are_the_products() -> None:
-    parameters = TEMPLATE["Parameters"]
     assert judge.READ_SECONDS == EC2_READ_SECONDS
     assert Settings().metadata_lag_seconds == judge.METADATA_LAG_SECONDS
     assert judge.MOVED_SECONDS * 1000 == DESCRIBED_LATE_MS
@@ -273,7 +264,7 @@ def test_the_defaults_are_the_products() -> None:
     assert Pace().went == judge.BACK_SECONDS, "so long it is waited for"
     for limit in (judge.MAPPING_SECONDS, judge.BACK_SECONDS):
         assert f"{limit:.0f} s" in QUESTIONS["way_ipv4"].expects
-    assert parameters["StartTimeoutSeconds"]["Default"] == judge.START_TIMEOUT_SECONDS
+    assert START_TIMEOUT_SECONDS == judge.START_TIMEOUT_SECONDS
     told = QUESTIONS["metadata_lag"].expects + QUESTIONS["describe"].expects
     assert f"{judge.METADATA_LAG_SECONDS} s" in told
     assert f"{judge.MOVED_SECONDS} s" in told

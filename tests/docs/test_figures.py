@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+import timing_rule
 from docs.pages import ROOT
 from eip_agent.calls import ways
 from eip_agent.doctor import region, resources
@@ -19,7 +20,6 @@ from eip_arbiter.decision import policy, snapshot
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())
-PARAMETERS: dict[str, Any] = TEMPLATE["Parameters"]
 AGENT = Settings()
 WORDS = {"twice": "2", "ten": "10"}
 
@@ -36,7 +36,7 @@ class Figure:
 FIGURES = (
     Figure(
         "docs/nodes.md",
-        "is compared with its default, # s. Less is a warning; less than # s",
+        "start timeout should be # s. Less is a warning; less than # s",
         (resources.START_TIMEOUT_SECONDS, resources.LEAST_START_TIMEOUT_SECONDS),
     ),
     Figure(
@@ -102,8 +102,8 @@ FIGURES = (
     ),
     Figure(
         "docs/timing.md",
-        "A waiting start gives up # s before `StartTimeoutSeconds`",
-        (policy.START_RESERVE_MS / 1000,),
+        "A waiting start gives up # s before its timeout",
+        (timing_rule.START_RESERVE_MS / 1000,),
     ),
     Figure(
         "docs/timing.md",
@@ -128,13 +128,7 @@ def test_a_figure_in_a_sentence_is_the_codes(figure: Figure) -> None:
     assert tuple(map(float, said)) == figure.values
 
 
-def test_the_doctors_start_timeouts_are_the_stacks() -> None:
-    declared = PARAMETERS["StartTimeoutSeconds"]
-    assert declared["Default"] == resources.START_TIMEOUT_SECONDS
-    assert declared["MinValue"] == resources.LEAST_START_TIMEOUT_SECONDS
-
-
-def test_every_command_for_a_start_timeout_gives_the_stacks_default() -> None:
+def test_every_command_for_a_start_timeout_gives_what_the_doctor_wants() -> None:
     pages = [
         ROOT / "README.md",
         *(ROOT / "docs").glob("*.md"),
@@ -150,4 +144,4 @@ def test_every_command_for_a_start_timeout_gives_the_stacks_default() -> None:
         for seconds in re.findall(r"start timeout=(\d+)s", path.read_text())
     }
     assert len(found) >= 5, "else this sees nothing"
-    assert {seconds for _, seconds in found} == {PARAMETERS["StartTimeoutSeconds"]["Default"]}
+    assert {seconds for _, seconds in found} == {resources.START_TIMEOUT_SECONDS}

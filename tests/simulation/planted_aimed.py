@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import timing_rule
 from eip_agent.conclude import view
 from eip_agent.observe import watchers
 from eip_agent.observe.watchers import Watchers
@@ -16,7 +17,7 @@ from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import MOST_DOUBLINGS, Case
-from eip_arbiter.decision.policy import DRIFT_RULE, Policy
+from eip_arbiter.decision.policy import DRIFT_RULE
 
 from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant
@@ -58,12 +59,7 @@ def timing_rule_without_its_terms() -> list[Patch]:
 
     What is deployed is the longest answer time that it lets pass.
     """
-
-    def problems(self: Policy) -> list[str]:
-        late = self.answer_ms + self.move_ms >= self.start_timeout_ms
-        return ["a start gives up before its grant settles"] if late else []
-
-    return [(Policy, "_start_problems", problems)]
+    return [(timing_rule, "start_needs_ms", lambda policy: policy.answer_ms + policy.move_ms)]
 
 
 @mutant

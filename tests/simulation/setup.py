@@ -8,6 +8,7 @@ import itertools
 import random
 from dataclasses import dataclass, replace
 
+import timing_rule
 from eip_agent.settings import Settings
 from eip_arbiter.decision.policy import Policy
 
@@ -217,9 +218,9 @@ def _skews(rng: random.Random) -> tuple[float, ...]:
 def longest_answer_ms() -> int:
     """The longest answer time in whole seconds that docs/timing.md lets any installation have."""
     least_ms = int(LEAST_START_SECONDS * 1000)
-    policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000), start_timeout_ms=least_ms)
-    allowed = (ms for ms in range(1_000, policy.start_timeout_ms, 1_000))
-    return max(ms for ms in allowed if not replace(policy, answer_ms=ms).problems())
+    policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000))
+    allowed = (ms for ms in range(1_000, least_ms, 1_000))
+    return max(ms for ms in allowed if timing_rule.holds(replace(policy, answer_ms=ms)))
 
 
 def aimed_setup(seed: int, kinds: list[str]) -> Setup:

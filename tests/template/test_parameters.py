@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import timing_rule
 from eip_arbiter.settings import read_settings
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
@@ -42,7 +43,7 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
 def test_every_number_that_is_a_time_is_bounded() -> None:
     times = {name for name in DECLARED if name.endswith("Seconds")}
     assert times <= BOUNDED.keys()
-    assert "StartTimeoutSeconds" in times
+    assert "DriftSeconds" in times
 
 
 def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
@@ -53,8 +54,8 @@ def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
     for corner in corners:
         values = dict(zip(BOUNDED, corner, strict=True))
         settings = read_settings(environment(resources, values))
-        assert settings.policy.problems() == []
-        assert settings.policy.start_timeout_ms == values["StartTimeoutSeconds"] * 1000
+        assert timing_rule.holds(settings.policy)
+        assert settings.policy.drift_ms == values["DriftSeconds"] * 1000
 
 
 def outside() -> list[tuple[str, str]]:

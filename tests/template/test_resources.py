@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_arbiter.decision.policy import Policy
 from eip_arbiter.operate.orders import WAIT_SECONDS
 from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
@@ -54,13 +55,13 @@ class TestFunctions:
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         function = properties(resources, logical_id)
-        variables = function["Environment"]["Variables"]
+        known_seconds = Policy().function_timeout_ms / 1000
         if logical_id == "Watch":
             assert function["Timeout"] < 60, "one look ends before the next one begins"
         elif logical_id == "Operate":
-            assert function["Timeout"] > WAIT_SECONDS + int(variables["FUNCTION_TIMEOUT_SECONDS"])
+            assert function["Timeout"] > WAIT_SECONDS + known_seconds
         else:
-            assert str(function["Timeout"]) == variables["FUNCTION_TIMEOUT_SECONDS"]
+            assert function["Timeout"] == known_seconds
 
 
 LAMBDAS_WAITS_SECONDS = 60 + 120

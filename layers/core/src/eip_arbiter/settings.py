@@ -1,10 +1,11 @@
 """A function's settings: read once from the environment, checked together, frozen.
 
-Also the time-outs of EC2's client, since the timing rule is checked against them.
+Also the time-outs of EC2's client, since a move counts on them.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -16,27 +17,23 @@ take 5 s. botocore's own retries are off: where EC2's answer has `x-amz-retry-af
 6 s, and then the function would be killed before it says that the address was not moved. A call is
 made again once, after a pause, and only if it failed so soon that both fit into
 `EC2_AGAIN_SECONDS`; the same call from the same grant does no harm if EC2 did it already."""
-
-
-def ec2_call_ms(read_seconds: int) -> int:
-    """The longest that one EC2 call can take whose answer may take so long, made again or not."""
-    return 1000 * (EC2_CONNECT_SECONDS + read_seconds + EC2_AGAIN_SECONDS)
-
-
-EC2_CALL_MS = ec2_call_ms(EC2_READ_SECONDS)
-"""The longest that one EC2 call of a move can take."""
+EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
+"""The longest that one EC2 call of a move can take, made again or not."""
 EC2_GLANCE_SECONDS = 0.5
 """For connecting, and for the answer, of the look before routes are changed. With it, a move takes
 as long as an Elastic IP's at the most, whose call may be made again."""
 EC2_LOOK_READ_SECONDS = 2
 
-_SECONDS = {
-    "DRIFT_SECONDS": "drift_ms",
-    "START_TIMEOUT_SECONDS": "start_timeout_ms",
-    "FUNCTION_TIMEOUT_SECONDS": "function_timeout_ms",
-    "FLAP_WINDOW_SECONDS": "brake_window_ms",
+_NAME, _NUMBER = (".+", "a name"), ("0*[1-9][0-9]*", "a whole number above 0")
+_FORMS = {
+    "TABLE_NAME": _NAME,
+    "BUS_NAME": _NAME,
+    "DRIFT_SECONDS": _NUMBER,
+    "FLAP_WINDOW_SECONDS": _NUMBER,
+    "FLAP_MOVES": _NUMBER,
+    "ROUTES": ("yes|no", "yes or no"),
+    "ROUTES_ROLE": (".*", "a role or empty"),
 }
-_NUMBERS = {"FLAP_MOVES": "brake_moves"}
 
 
 class SettingsError(RuntimeError):
@@ -60,32 +57,18 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     Raises:
         SettingsError: with all problems in one message.
     """
-    problems = []
-    table_name, bus_name = (environment.get(name, "") for name in ("TABLE_NAME", "BUS_NAME"))
-    if not table_name:
-        problems.append("TABLE_NAME is not set")
-    if not bus_name:
-        problems.append("BUS_NAME is not set")
-    times = {}
-    for name, field in _SECONDS.items():
-        raw = environment.get(name, "")
-        if raw.isascii() and raw.isdigit():
-            times[field] = int(raw) * 1000
-        else:
-            problems.append(f"{name} is {raw!r}, not a whole number of seconds")
-    for name, field in _NUMBERS.items():
-        raw = environment.get(name, "")
-        if raw.isascii() and raw.isdigit():
-            times[field] = int(raw)
-        else:
-            problems.append(f"{name} is {raw!r}, not a whole number")
-    routes = environment.get("ROUTES", "")
-    if routes not in ("no", "yes"):
-        problems.append(f"ROUTES is {routes!r}, neither yes nor no")
-    if "ROUTES_ROLE" not in environment:
-        problems.append("ROUTES_ROLE is not set, not even to nothing")
-    policy = Policy(ec2_call_ms=EC2_CALL_MS, **times)
-    problems += policy.problems()
+    problems = [
+        f"{name} is {environment.get(name)!r}, not {what}"
+        for name, (form, what) in _FORMS.items()
+        if name not in environment or not re.fullmatch(form, environment[name])
+    ]
     if problems:
         raise SettingsError("the settings do not hold: " + "; ".join(problems))
-    return Settings(table_name, bus_name, policy, routes == "yes", environment["ROUTES_ROLE"])
+    policy = Policy(
+        ec2_call_ms=EC2_CALL_MS,
+        drift_ms=1000 * int(environment["DRIFT_SECONDS"]),
+        brake_window_ms=1000 * int(environment["FLAP_WINDOW_SECONDS"]),
+        brake_moves=int(environment["FLAP_MOVES"]),
+    )
+    routes = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"]
+    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *routes)

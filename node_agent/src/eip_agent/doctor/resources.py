@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from eip_agent.remember.sight import Chance
 
 START_TIMEOUT_SECONDS, LEAST_START_TIMEOUT_SECONDS = 60.0, 20.0
-"""The stack's StartTimeoutSeconds, by default and at least; a node cannot see its own value."""
+"""What a start should have, and what the arbiter's times need: see docs/timing.md."""
 
 RESOURCE_AGENT = "ocf:eip-arbiter:eip"
 _LONGEST_INTERVAL_SECONDS = 60.0
@@ -235,8 +235,7 @@ def _start(check: str, name: str, seconds: float) -> Finding:
     if seconds < START_TIMEOUT_SECONDS:
         text = f"its start's timeout is {timeout}: enough for a grant, but a move that cuts this"
         return warning(check, f"{text} node's own way to AWS takes longer", todo)
-    text = f"start timeout {timeout}; the stack's StartTimeoutSeconds must not be more"
-    return ok(check, text)
+    return ok(check, f"start timeout {timeout}")
 
 
 def _seconds(operation: Mapping[str, str], name: str) -> float:
