@@ -15,9 +15,8 @@ from botocore.parsers import create_parser
 from eip_arbiter.arbitrate.announcing import Silent
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws import state_item as shape
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.read_ahead import ReadAhead
 from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.ports import Association, Surveyed, Tagged
 from eip_arbiter.watch.watching import Watch
@@ -139,10 +138,9 @@ def reading() -> float:
 
 def watch(clusters: int) -> dict[str, Any]:
     """One look at so many clusters: milliseconds for each, and the calls of all."""
-    aws = Aws(clusters)
-    ahead: Any = ReadAhead(aws, TABLE)  # type: ignore[arg-type] # the calls that a look makes
+    aws: Any = Aws(clusters)
     arbiter = Arbiter(
-        store=DynamoDbStore(ahead, TABLE),
+        store=DynamoDbStore(aws, TABLE),
         floating_ips=None,  # type: ignore[arg-type] # nothing moves
         inventory=None,  # type: ignore[arg-type] # nobody joins
         telemetry=_Silent(),
@@ -150,7 +148,7 @@ def watch(clusters: int) -> dict[str, Any]:
         clock=lambda: builders.NOW,
         announcer=Silent(),
     )
-    look = Watch(arbiter, aws, DynamoDbMemory(ahead, TABLE), lambda _levels: None, ahead.fetch)
+    look = Watch(arbiter, aws, DynamoDbFleet(aws, TABLE), lambda _levels: None)
     began = time.process_time()
     told = look.run()
     took_ms = (time.process_time() - began) * 1000

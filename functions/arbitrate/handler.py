@@ -12,7 +12,7 @@ from typing import Any
 import boto3
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
-from eip_arbiter.assembly.arbiter import assemble, now_ms
+from eip_arbiter.assembly import assemble, now_ms
 from eip_arbiter.aws import url_answer
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry

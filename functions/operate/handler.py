@@ -6,13 +6,16 @@ import os
 from typing import Any
 
 import boto3
-from eip_arbiter.assembly.arbiter import assemble
-from eip_arbiter.assembly.inspection import assemble_inspection
+from eip_arbiter.assembly import assemble
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_LOOK_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
 from eip_arbiter.operate.outcomes import Outcomes
 from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.settings import read_settings
 
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
 dynamodb = boto3.client("dynamodb", config=DYNAMODB_CONFIG)
@@ -23,18 +26,19 @@ arbiter = assemble(
     events=boto3.client("events", config=EVENTS_CONFIG),
     telemetry=telemetry,
 )
-inspection = assemble_inspection(
-    os.environ,
-    arbiter,
-    dynamodb=dynamodb,
-    ec2=boto3.client("ec2", config=EC2_LOOK_CONFIG),
+settings, looks = read_settings(os.environ), boto3.client("ec2", config=EC2_LOOK_CONFIG)
+inspection = Inspection(
+    arbiter=arbiter,
+    reader=DynamoDbFleet(dynamodb, settings.table_name),
+    looks=ec2_of(settings, looks, config=EC2_LOOK_CONFIG),
+    region=looks.meta.region_name,
 )
 
 
 def lambda_handler(event: Any, context: Any) -> dict[str, Any]:
     """Answers one request; a refused one says why and changes nothing."""
     within = arbiter.within(context.get_remaining_time_in_millis())
-    wait = Outcomes(within, inspection.history).wait
+    wait = Outcomes(within, inspection.reader).wait
     try:
         return operate(within, event, context.aws_request_id, inspection.verbs(), wait)
     except RefusedError as refused:

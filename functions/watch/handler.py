@@ -6,19 +6,30 @@ import os
 from typing import Any
 
 import boto3
-from eip_arbiter.assembly.watch import assemble_watch
+from eip_arbiter.assembly import assemble
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_WATCH_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.settings import read_settings
+from eip_arbiter.watch.watching import Watch
 
 # Before the clients are made: it keeps botocore from telling where it found its credentials.
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
-watch = assemble_watch(
+dynamodb = boto3.client("dynamodb", config=DYNAMODB_CONFIG)
+arbiter = assemble(
     os.environ,
-    dynamodb=boto3.client("dynamodb", config=DYNAMODB_CONFIG),
+    dynamodb=dynamodb,
     ec2=boto3.client("ec2", config=EC2_CONFIG),
-    looks=boto3.client("ec2", config=EC2_WATCH_CONFIG),
     events=boto3.client("events", config=EVENTS_CONFIG),
     telemetry=telemetry,
+)
+settings, looks = read_settings(os.environ), boto3.client("ec2", config=EC2_WATCH_CONFIG)
+watch = Watch(
+    arbiter=arbiter,
+    preflight=ec2_of(settings, looks, config=EC2_WATCH_CONFIG),
+    memory=DynamoDbFleet(dynamodb, settings.table_name),
+    gauges=telemetry.gauges,
 )
 
 

@@ -6,13 +6,20 @@ import os
 from typing import Any
 
 import boto3
-from eip_arbiter.assembly.board import assemble_board
+from eip_arbiter.assembly import now_ms
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_LOOK_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2_zones import Ec2Zones
+from eip_arbiter.settings import read_settings
+from eip_arbiter.widget.board import Board
 
-board = assemble_board(
-    os.environ,
-    dynamodb=boto3.client("dynamodb", config=DYNAMODB_CONFIG),
-    ec2=boto3.client("ec2", config=EC2_LOOK_CONFIG),
+settings = read_settings(os.environ)
+board = Board(
+    reader=DynamoDbFleet(boto3.client("dynamodb", config=DYNAMODB_CONFIG), settings.table_name),
+    zones=Ec2Zones(boto3.client("ec2", config=EC2_LOOK_CONFIG)),
+    policy=settings.policy,
+    clock=now_ms,
+    operate_arn=os.environ["OPERATE_ARN"],
 )
 
 

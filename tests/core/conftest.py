@@ -17,11 +17,15 @@ from core.harness import Cluster
 from core.local import Local, client
 from core.observed import Invocations
 from core.watch.watched import Watched
-from eip_arbiter.assembly.arbiter import assemble
-from eip_arbiter.assembly.inspection import assemble_inspection
+from eip_arbiter.assembly import assemble
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_LOOK_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2 import ec2_of
+from eip_arbiter.aws.ec2_zones import Ec2Zones
 from eip_arbiter.aws.route_clients import MakeEc2
 from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.settings import read_settings
+from eip_arbiter.widget.board import Board
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import World
@@ -95,9 +99,23 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 @pytest.fixture
 def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
-    environment = aws.functions.get("Operate").spec.environment
+    settings = read_settings(aws.functions.get("Operate").spec.environment)
     looks = client(aws, "ec2", EC2_LOOK_CONFIG)
-    return assemble_inspection(environment, local.arbiter, dynamodb=local.dynamodb, ec2=looks)
+    reader = DynamoDbFleet(local.dynamodb, settings.table_name)
+    ec2 = ec2_of(settings, looks, config=EC2_LOOK_CONFIG)
+    return Inspection(local.arbiter, reader, ec2, looks.meta.region_name)
+
+
+@pytest.fixture
+def board(aws: EmbeddedAws, local: Local) -> Board:
+    environment = aws.functions.get("Widget").spec.environment
+    return Board(
+        reader=DynamoDbFleet(local.dynamodb, environment["TABLE_NAME"]),
+        zones=Ec2Zones(client(aws, "ec2", EC2_LOOK_CONFIG)),
+        policy=local.arbiter.policy,
+        clock=lambda: local.now_ms,
+        operate_arn=environment["OPERATE_ARN"],
+    )
 
 
 @pytest.fixture

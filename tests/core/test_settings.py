@@ -69,3 +69,9 @@ def test_what_is_no_whole_number_of_seconds_is_a_problem(
     assert problems_of({**deployed, "FLAP_WINDOW_SECONDS": value}) == [
         f"FLAP_WINDOW_SECONDS is {value!r}, not a whole number above 0"
     ]
+
+
+def test_the_widget_does_not_start_without_knowing_whom_its_buttons_call(
+    started_with: Any, deployed: Mapping[str, str]
+) -> None:
+    assert "OPERATE_ARN" in started_with("Widget", deployed).error["errorMessage"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+from unittest.mock import Mock
 
 import boto3
 import pytest
@@ -13,9 +14,9 @@ from fuzzing.region import HANDLERS, ROOT
 def handlers() -> None:
     """The shipped handlers' modules, without clients and parts of their own."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(boto3, "client", lambda *_, **__: None)
-        for part in ("arbiter.assemble", "inspection.assemble_inspection"):
-            patch.setattr(f"eip_arbiter.assembly.{part}", lambda *_, **__: None)
+        patch.setattr(boto3, "client", Mock())
+        for part in ("assembly.assemble", "aws.ec2.ec2_of", "settings.read_settings"):
+            patch.setattr(f"eip_arbiter.{part}", Mock())
         for name in ("arbitrate", "operate"):
             spec = importlib.util.spec_from_file_location(
                 f"fuzzed_{name}", ROOT / "functions" / name / "handler.py"

@@ -17,11 +17,11 @@ from core.local import Told
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
 from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.survey import Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.ports import Association, HistoryLine, Surveyed, Tagged
+from eip_arbiter.ports import Association, Surveyed, Tagged
 from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
@@ -87,24 +87,6 @@ class FakeEc2:
             if instance_id in instances:
                 return cluster_id, Node(instance_id, f"eni-{instance_id}", ("10.0.0.10",))
         return None
-
-    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
-        return (HistoryLine(builders.NOW, "eip", 1, "grant", "R050", "a sentence"),)[:limit]
-
-    def clusters(self) -> frozenset[str]:
-        return frozenset(OF_CLUSTER)
-
-    def keep_clusters(self, _cluster_ids: frozenset[str]) -> None:
-        raise AssertionError("an operator's question keeps nothing")
-
-    def keep_seen(self, _cluster_id: str, _seen: Seen) -> None:
-        raise AssertionError("an operator's question keeps nothing")
-
-    def seen(self, _cluster_id: str) -> Seen:
-        return Seen()
-
-    def outside(self) -> dict[str, Outside]:
-        return {}
 
     def calls(self, _allocation_id: str) -> int:
         return 1
@@ -175,14 +157,23 @@ class Region:
         """As an operator would invoke it."""
         HANDLERS["operate"].arbiter = self.arbiter
         HANDLERS["operate"].telemetry = SimpleNamespace(refused=lambda _why: None)
-        HANDLERS["operate"].inspection = Inspection(
-            self.arbiter, history=self.ec2, memory=self.ec2, fleet=self, looks=self.ec2
-        )
+        HANDLERS["operate"].inspection = Inspection(self.arbiter, reader=self, looks=self.ec2)
         return HANDLERS["operate"].lambda_handler(payload, CONTEXT)
 
     def clusters(self) -> frozenset[str]:
         """As the verb `list` asks for them."""
-        return self.ec2.clusters()
+        return frozenset(OF_CLUSTER)
+
+    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "R050: a sentence", ""),)[
+            :limit
+        ]
+
+    def seen(self, _cluster_id: str) -> Seen:
+        return Seen()
+
+    def outside(self) -> dict[str, Outside]:
+        return {}
 
     def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
         """Their states, for the same."""

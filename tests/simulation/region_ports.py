@@ -6,7 +6,7 @@ only the watch function asks for.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.arbitrate.announcing import LASTING, Announcement
@@ -15,6 +15,7 @@ from eip_arbiter.aws.eventbridge_announcer import REPEAT_MS
 from eip_arbiter.aws.route_tables import Place
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address, HistoryEntry, Node, Snapshot
+from eip_arbiter.fleet.survey import Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.ports import (
     NOTHING_SAID,
@@ -255,16 +256,24 @@ class Preflight(CountedEc2):
         return super().dry_run(allocation_id, interface_id, private_ip)
 
 
-class WatchMemory(Ports):
+class WatchMemory:
     """What the watch remembers from one minute to the next, in the table."""
 
     def __init__(self, region: Region, kept: dict[str, Any]) -> None:
-        super().__init__(region)
+        self._dynamodb = Ports(region)._dynamodb  # noqa: SLF001 - the same table
         self._kept = kept
 
     def clusters(self) -> frozenset[str]:
         """The clusters that were looked at before."""
         return self._dynamodb(lambda: self._kept.get("", frozenset()))
+
+    def read(self, cluster_ids: Sequence[str]) -> list[Read]:
+        """None of them, so that each is read alone, in a call that the weather may strike."""
+        return [Read(each, why="left out") for each in cluster_ids]
+
+    def newest(self, _cluster_id: str, _limit: int) -> tuple[HistoryEntry, ...]:
+        """The watch reads no history."""
+        return ()
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are."""

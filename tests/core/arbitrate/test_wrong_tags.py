@@ -86,9 +86,7 @@ def node(cluster: Cluster, name: str) -> Node:
 def ill(local: Local, cluster: Cluster) -> str:
     """What the doctor complains about."""
     nothing: Any = None
-    inspection = Inspection(
-        local.arbiter, nothing, memory=nothing, fleet=nothing, looks=Ec2(local.ec2)
-    )
+    inspection = Inspection(local.arbiter, nothing, looks=Ec2(local.ec2))
     answer = inspection.doctor({"cluster": cluster.id})
     return "" if answer["outcome"] == "ok" else str(answer["sentence"])
 

@@ -21,6 +21,7 @@ from builders import (
     snapshot,
     standing_by,
 )
+from core.widget.in_memory import Clusters
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.fleet.clusters import ClusterState, assess
 from eip_arbiter.fleet.survey import Fleet, Read, look, survey
@@ -170,17 +171,8 @@ def test_a_cluster_without_an_address_and_a_node_that_never_spoke_need_somebody(
     assert "is one tagged for it?" in empty.needs[1]
 
 
-class Reader:
-    """Clusters from memory."""
-
-    def __init__(self, *reads: Read) -> None:
-        self.reads = {read.cluster_id: read for read in reads}
-
-    def clusters(self) -> frozenset[str]:
-        return frozenset(self.reads)
-
-    def read(self, cluster_ids: Any) -> Any:
-        return (self.reads[cluster_id] for cluster_id in cluster_ids)
+def reader_of(*reads: Read) -> Clusters:
+    return Clusters({read.cluster_id: read for read in reads})
 
 
 def named(name: str, *nodes: Any, **changes: Any) -> Read:
@@ -191,7 +183,7 @@ WELL, SICK = (N1_RUNS, N2_STANDS_BY), (N1_RUNS, standing_by(failing=("disk full"
 
 
 def test_the_worst_come_first_and_equals_by_their_names() -> None:
-    reader = Reader(
+    reader = reader_of(
         named("a-well", *WELL),
         named("b-flaps", *WELL, recent_moves_ms=(NOW - 1_000,) * POLICY.brake_moves),
         named("c-sick", *SICK),
@@ -216,7 +208,7 @@ def test_an_item_that_makes_no_sense_is_critical_and_hides_no_other() -> None:
 
 def test_where_the_time_is_over_it_says_how_many_were_not_read() -> None:
     clock = iter(range(NOW, NOW + 10**6, 1_500))
-    reader = Reader(*(named(f"c{number}", *WELL) for number in range(9)))
+    reader = reader_of(*(named(f"c{number}", *WELL) for number in range(9)))
     found = survey(reader, POLICY, lambda: next(clock))
     assert 0 < len(found.clusters) < 9
     assert found.unread == 9 - len(found.clusters)

@@ -124,7 +124,7 @@ class TestPlan:
     ) -> None:
         local.settle_on_n1(cluster)
         found = Unready(local.now_ms, told=True, problems=("EC2 would not",))
-        writable(inspection.memory).keep_seen(cluster.id, Seen({}, {"eip": found}))
+        writable(inspection.reader).keep_seen(cluster.id, Seen({}, {"eip": found}))
         assert self.plan(inspection, cluster)["last_look"] == ["EC2 would not"]
 
     def test_does_not_promise_what_ec2_refused_at_the_last_look(
@@ -134,7 +134,7 @@ class TestPlan:
         local.hear(cluster.stands_by("n2"))
         why = "EC2 would not move it to n2: UnauthorizedOperation"
         word = Ec2Word(local.now_ms, (), {cluster.instance("n2"): why})
-        writable(inspection.memory).keep_seen(cluster.id, Seen({}, {}, {"eip": word}))
+        writable(inspection.reader).keep_seen(cluster.id, Seen({}, {}, {"eip": word}))
         address = self.plan(inspection, cluster)
         assert (address["to"], address["why_not"]) == ("n2", [why])
         assert address["sentence"].endswith(f"; but {why}")

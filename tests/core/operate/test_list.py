@@ -9,8 +9,8 @@ import pytest
 from core.fleet.many import Item, fleet
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.assembly.arbiter import now_ms
-from eip_arbiter.aws import read_ahead
+from eip_arbiter.assembly import now_ms
+from eip_arbiter.aws import dynamodb_fleet
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.fleet.survey import survey
@@ -106,7 +106,7 @@ class Throttled:
 def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     settled: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(read_ahead, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(dynamodb_fleet, "PAUSE_SECONDS", 0)
     throttled: Any = Throttled(local.dynamodb, times=1)
     with fleet(settled, ["a", "b"]):
         reads = list(DynamoDbFleet(throttled, settled.table_name).read(["a", "b"]))

@@ -33,7 +33,7 @@ def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
             if coming:
                 local.hear(coming.pop(0), after_seconds=0)
 
-        wait = Outcomes(local.arbiter, inspection.history, sleep).wait
+        wait = Outcomes(local.arbiter, inspection.reader, sleep).wait
         return "{outcome}: {sentence}".format(**operate(local.arbiter, request, "ops-1", wait=wait))
 
     return invoke

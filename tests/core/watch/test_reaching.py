@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import runpy
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +11,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.assembly.board import assemble_board
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-
-from lab.embedded.cloud import EmbeddedAws
+from eip_arbiter.widget.board import Board
 
 pytestmark = pytest.mark.long
 
@@ -50,11 +47,8 @@ def told(cluster: Cluster) -> list[str]:
 
 
 @pytest.fixture
-def page(aws: EmbeddedAws, local: Local, cluster: Cluster) -> Callable[[], str]:
-    environment = aws.functions.get("Widget").spec.environment
-    board = assemble_board(environment, dynamodb=local.dynamodb, ec2=local.ec2)
-    now = replace(board, clock=lambda: local.now_ms)
-    return lambda: now.show({"cluster": cluster.id}, "arn:of:the:widget")
+def page(board: Board, cluster: Cluster) -> Callable[[], str]:
+    return lambda: board.show({"cluster": cluster.id}, "arn:of:the:widget")
 
 
 def test_the_history_tells_when_a_moved_address_first_answered(

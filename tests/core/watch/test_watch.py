@@ -11,11 +11,11 @@ from core.local import CrashedHere, Local
 from core.observed import lines, metrics
 from core.watch.watched import Heard, Watched
 from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.aws.dynamodb_fleet import CLUSTERS_PER_READ
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.looks import Ec2Word, Seen, Unready
 from eip_arbiter.watch.levels import Levels
-from eip_arbiter.watch.watching import CLUSTERS_PER_READ
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -9,12 +9,10 @@ import pytest
 from builders import NOW, address, snapshot
 from core.watch.watched import OnlyOne, Watched
 from eip_arbiter.aws import dynamodb_watch
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.read_ahead import ReadAhead
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Ec2Word, Seen
+from eip_arbiter.looks import Ec2Word
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
 from eip_arbiter.watch.watching import IN_TURN, STUCK_MS, _in_turn, _is_moving
 
@@ -86,54 +84,35 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
     watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = watched.cluster.table_name
-    ahead = ReadAhead(watched.local.dynamodb, table)
-    memory = DynamoDbMemory(cast("Any", ahead), table)
+    memory = DynamoDbMemory(watched.local.dynamodb, table)
     monkeypatch.setattr(dynamodb_watch, "IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
     memory.keep_clusters(ids)
     assert memory.clusters() == ids
-    store = DynamoDbStore(cast("Any", ahead), table)
+    watched.watch.memory.keep_clusters(ids)
     watched.local.calls.made.clear()
-    ahead.fetch([*sorted(ids), watched.cluster.id])
-    assert store.read(watched.cluster.id) is not None
-    assert store.read("c1") is None
-    assert memory.seen("c1") == Seen()
-    assert watched.local.calls.made == ["BatchGetItem"]
-    assert store.read(watched.cluster.id) is not None
-    assert len(watched.local.calls.made) == 2, "whoever reads again wants to know what has changed"
+    assert watched.look(1)["clusters"] == 1
+    reads = [call for call in watched.local.calls.made if call.endswith("GetItem")]
+    assert reads == ["GetItem", "BatchGetItem"], "what the probe saw, and all clusters"
 
 
 def test_where_many_cannot_be_read_at_once_each_is_read_by_itself(
     watched: Watched, aws: EmbeddedAws
 ) -> None:
-    table = watched.cluster.table_name
-    ahead = ReadAhead(watched.local.dynamodb, table)
     fault = aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
     try:
-        ahead.fetch([watched.cluster.id])
+        assert watched.look(1)["clusters"] == 1
     finally:
         fault.clear()
-    assert DynamoDbStore(cast("Any", ahead), table).read(watched.cluster.id) is not None
 
 
 def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
     watched: Watched,
 ) -> None:
-    broken = watched.local.arbiter.store
+    broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
+    watched.local.dynamodb.put_item(TableName=watched.cluster.table_name, Item=broken)
     watched.watch.memory.keep_clusters(frozenset({"0-broken", watched.cluster.id}))
-
-    class Store:
-        def __getattr__(self, name: str) -> Any:
-            return getattr(broken, name)
-
-        def read(self, cluster_id: str) -> Any:
-            if cluster_id == "0-broken":
-                raise ValueError("its item cannot be read")
-            return broken.read(cluster_id)
-
-    arbiter = replace(watched.local.arbiter, store=Store())
-    watched.watch = replace(watched.watch, arbiter=arbiter)
-    with pytest.raises(ValueError, match="its item cannot be read"):
+    with pytest.raises(KeyError):
         watched.look()
     levels = watched.gauges[-1]
     assert levels["NotReady"] == 2, "of what could not be looked at nobody can say that it is ready"

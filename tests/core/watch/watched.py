@@ -9,10 +9,12 @@ from typing import Any
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.looks import Seen, WatchReader
+from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.looks import Seen
 from eip_arbiter.ports import Surveyed
 from eip_arbiter.watch.watching import Watch
 
@@ -49,7 +51,7 @@ class OnlyOne(Ec2):
         return replace(found, clusters=mine)
 
 
-class Forgetful(DynamoDbMemory):
+class Forgetful(DynamoDbFleet):
     """A memory that begins without any cluster, since the table has those of other tests."""
 
     kept: frozenset[str] = frozenset()
@@ -95,7 +97,7 @@ class Watched:
         return "; ".join(found.problems) if found else ""
 
 
-def writable(memory: WatchReader) -> DynamoDbMemory:
+def writable(memory: FleetReader) -> DynamoDbMemory:
     """The same memory as the watch itself has it."""
     assert isinstance(memory, DynamoDbMemory)
     return memory

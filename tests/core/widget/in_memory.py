@@ -8,10 +8,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
-from eip_arbiter.decision.snapshot import Node, Order
+from eip_arbiter.decision.snapshot import HistoryEntry, Node, Order
 from eip_arbiter.fleet.survey import Read
 from eip_arbiter.looks import Outside, Seen, Unready
-from eip_arbiter.ports import HistoryLine
 from eip_arbiter.widget.board import Board
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
@@ -24,7 +23,7 @@ class Clusters:
     """Implements all that a `Board` reads from."""
 
     reads: Mapping[str, Read]
-    lines: Mapping[str, Sequence[HistoryLine]] = field(default_factory=dict)
+    lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
     seen_outside: Mapping[str, Outside] = field(default_factory=dict)
 
     def clusters(self) -> frozenset[str]:
@@ -34,8 +33,11 @@ class Clusters:
         nowhere = "the table has no state of it"
         return [self.reads.get(each, Read(each, why=nowhere)) for each in cluster_ids]
 
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
+    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return tuple(self.lines.get(cluster_id, ()))[:limit]
+
+    def seen(self, cluster_id: str) -> Seen:
+        return self.reads[cluster_id].seen
 
     def outside(self) -> Mapping[str, Outside]:
         return self.seen_outside
@@ -142,14 +144,15 @@ def moved() -> Clusters:
     )
     sentence = "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.1 s"
     lines = (
-        HistoryLine(at_ms, "eip", 8, "grant", "R070", sentence, 41, known),
-        HistoryLine(
-            at_ms - 5 * DAY_MS, "*", 0, "note", "resume",
-            "web is decided by the rules again (by alice)", 38,
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", f"R070: {sentence}", known),
+        HistoryEntry(
+            "web", 38, "*", 0, at_ms - 5 * DAY_MS, "note",
+            "resume: web is decided by the rules again (by alice)", "",
         ),
-        HistoryLine(
-            at_ms - 5 * DAY_MS - HOUR_MS, "*", 0, "note", "pause",
-            "web is paused for 60 min: nothing moves but by order (by alice: kernel update)", 37,
+        HistoryEntry(
+            "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "note",
+            "pause: web is paused for 60 min: nothing moves but by order (by alice: kernel update)",
+            "",
         ),
     )  # fmt: skip
     nodes = (waits(1, for_ms=29 * MINUTE_MS), runs(2, for_ms=NOW - at_ms - 230))

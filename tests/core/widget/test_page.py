@@ -23,8 +23,9 @@ from core.widget.in_memory import (
     waits,
     well,
 )
+from eip_arbiter.decision.snapshot import HistoryEntry
 from eip_arbiter.fleet.survey import Read
-from eip_arbiter.ports import HistoryLine, StoreUnansweredError
+from eip_arbiter.ports import StoreUnansweredError
 from eip_arbiter.widget.markup import prose
 from eip_arbiter.widget.nodes import labels as labels_of_nodes
 from eip_arbiter.widget.overview import FEW, MOST_ROWS
@@ -181,7 +182,7 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
 
 def test_what_stands_says_who_wanted_it_until_when_and_how_to_end_it() -> None:
     accepted = "order ops-1 is accepted: 203.0.113.166 (eip) from n1 to n2 (by bob: n1 is slow)"
-    line = HistoryLine(NOW - 9_000, "eip", 7, "note", "failover", accepted)
+    line = HistoryEntry("web", 1, "eip", 7, NOW - 9_000, "note", f"failover: {accepted}", "")
     chat = page(fleet(*ill(), lines={"chat": (line,)}), "chat")
     assert "Order ops-1: 203.0.113.166 to n2, given 9 s ago by bob: n1 is slow. It" in text(chat)
     assert actions(chat)["Cancel the order"][0]["order"] == "ops-1"
@@ -292,7 +293,7 @@ ANYTHING = st.text(
 @settings(deadline=None, max_examples=60)
 def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
     def tags(told: str) -> list[str]:
-        line = HistoryLine(NOW - 5_000, "eip", 7, "note", told, told)
+        line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "note", f"{told}: {told}", "")
         nodes = runs(failing=(told,)), waits(failing=(told,), why_not=told)
         read = cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=told)
         shown = page(fleet(read, lines={"web": (line,)}))

@@ -5,18 +5,14 @@ from __future__ import annotations
 import collections
 import json
 import re
-from dataclasses import replace
 from typing import Any
 
 import pytest
 from core.fleet.many import fleet
 from core.harness import Cluster
-from core.local import Local, client
-from eip_arbiter.assembly.board import assemble_board
-from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
+from core.local import Local
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.looks import Ec2Word, Seen, Unready
-from eip_arbiter.settings import SettingsError
 from eip_arbiter.widget.board import DESCRIPTION, Board
 
 from lab.embedded.cloud import EmbeddedAws
@@ -40,14 +36,6 @@ def calm(cluster: Cluster) -> Cluster:
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))
     return cluster
-
-
-@pytest.fixture
-def board(aws: EmbeddedAws, local: Local) -> Board:
-    environment = aws.functions.get("Widget").spec.environment
-    ec2 = client(aws, "ec2", EC2_LOOK_CONFIG)
-    made = assemble_board(environment, dynamodb=local.dynamodb, ec2=ec2)
-    return replace(made, clock=lambda: local.now_ms)
 
 
 def shown(board: Board, cluster: Cluster) -> str:
@@ -208,12 +196,3 @@ def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
     page = shown(board, cluster)
     assert 'A failover would not work now</span><span class="dim"> for 5 min<' in page
     assert "<li>EC2 would not (seen at EC2 5 s ago)</li>" in page
-
-
-def test_does_not_start_without_knowing_whom_its_buttons_call(
-    aws: EmbeddedAws, local: Local
-) -> None:
-    environment = dict(aws.functions.get("Widget").spec.environment)
-    del environment["OPERATE_ARN"]
-    with pytest.raises(SettingsError, match="OPERATE_ARN is not set"):
-        assemble_board(environment, dynamodb=local.dynamodb, ec2=local.ec2)

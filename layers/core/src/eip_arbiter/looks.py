@@ -76,22 +76,6 @@ class Seen:
     answered: Mapping[str, int] = field(default_factory=dict)
 
 
-class WatchReader(Protocol):
-    """What the watch remembers from one minute to the next, for those who only look."""
-
-    def clusters(self) -> frozenset[str]:
-        """The clusters that were looked at before."""
-        ...
-
-    def seen(self, cluster_id: str) -> Seen:
-        """What the last look at the cluster found."""
-        ...
-
-    def outside(self) -> Mapping[str, Outside]:
-        """By public IP, what was seen from outside; nothing where nobody looks from there."""
-        ...
-
-
 class Preflight(Protocol):
     """What EC2 says without changing anything; all raise `MoveFailedError` without an answer."""
 

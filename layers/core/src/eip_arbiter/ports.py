@@ -259,32 +259,6 @@ def _recorded(snapshot: Snapshot, address: Address) -> Association | None:
     return Association(address.association_id, address.interface_id, private_ip)
 
 
-@dataclass(frozen=True, slots=True)
-class HistoryLine:
-    """One line of a cluster's history; `kind` is grant or note.
-
-    `version` is the state's after the step.
-    `evidence`: the reports that were known then, by instance id, as JSON.
-    """
-
-    at_ms: int
-    resource: str
-    term: int
-    kind: str
-    rule: str
-    sentence: str
-    version: int = 0
-    evidence: str = ""
-
-
-class History(Protocol):
-    """The history as a reader needs it; the arbiter's store writes it."""
-
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
-        """So many lines at the most, the newest first."""
-        ...
-
-
 class Telemetry(Protocol):
     """Where a decision leaves its sentence. `fields` are flat, for machines."""
 

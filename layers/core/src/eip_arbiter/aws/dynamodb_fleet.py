@@ -1,7 +1,8 @@
-"""What `list` and the dashboard read: the states of many clusters in a few calls, and the rest."""
+"""What the watch, operators and the dashboard read: many clusters in a few calls, and history."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -9,24 +10,51 @@ from eip_contract import state_item as key
 
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.dynamodb_watch import WATCH_SORT_KEY, DynamoDbMemory, to_seen
-from eip_arbiter.aws.read_ahead import CLUSTERS_PER_READ, Batch, read_batch
 from eip_arbiter.aws.state_table import answered, plain
-from eip_arbiter.fleet.survey import Read
-from eip_arbiter.ports import HistoryLine
+from eip_arbiter.decision.snapshot import HistoryEntry
+from eip_arbiter.fleet.survey import NO_STATE, Read
+from eip_arbiter.ports import StoreUnansweredError
+
+CLUSTERS_PER_READ = 50
+"""DynamoDB takes 100 keys a call, and two items of each cluster are read."""
+TRIES, PAUSE_SECONDS = 3, 0.1
+SORT_KEYS = (key.STATE_SORT_KEY, WATCH_SORT_KEY)
 
 
 class DynamoDbFleet(DynamoDbMemory):
-    """All that operators and the dashboard read; each method may raise `StoreUnansweredError`."""
+    """Implements `survey.FleetReader` and `watching.WatchMemory`."""
 
     def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
         """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
         for begin in range(0, len(cluster_ids), CLUSTERS_PER_READ):
-            together = cluster_ids[begin : begin + CLUSTERS_PER_READ]
-            batch = read_batch(self._client, self._table, together)
-            for cluster_id in together:
-                yield _read(cluster_id, batch)
+            yield from self._together(cluster_ids[begin : begin + CLUSTERS_PER_READ])
 
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
+    def _together(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
+        """Reads consistently. What DynamoDB leaves out is asked for again, `TRIES` times in all."""
+        items: dict[str, Any] = {key.cluster_partition_key(each): {} for each in cluster_ids}
+        wanted: Any = [{"pk": {"S": pk}, "sk": {"S": sk}} for pk in items for sk in SORT_KEYS]
+        why = f"DynamoDB left it out {TRIES} times: the table is throttled"
+        for attempt in range(TRIES):
+            if attempt:
+                time.sleep(PAUSE_SECONDS * 2**attempt)
+            request: Any = {self._table: {"Keys": wanted, "ConsistentRead": True}}
+            try:
+                with answered():
+                    answer = self._client.batch_get_item(RequestItems=request)
+            except StoreUnansweredError as error:
+                why = str(error)
+                break
+            for item in answer["Responses"].get(self._table, []):
+                items[item["pk"]["S"]][item["sk"]["S"]] = item
+            wanted = answer.get("UnprocessedKeys", {}).get(self._table, {"Keys": []})["Keys"]
+            if not wanted:
+                break
+        unread = {left["pk"]["S"] for left in wanted}
+        for cluster_id in cluster_ids:
+            pk = key.cluster_partition_key(cluster_id)
+            yield Read(cluster_id, why=why) if pk in unread else _read(cluster_id, items[pk])
+
+    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """One Query; its cost grows with `limit` alone."""
         with answered():
             answer = self._client.query(
@@ -40,28 +68,22 @@ class DynamoDbFleet(DynamoDbMemory):
                 Limit=limit,
                 ConsistentRead=True,  # an order's end is looked for right after it was written
             )
-        return tuple(_line(plain(item)) for item in answer["Items"])
+        return tuple(_line(cluster_id, plain(item)) for item in answer["Items"])
 
 
-def _line(item: Mapping[str, Any]) -> HistoryLine:
+def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """As the store's `append_history` wrote it."""
     _, at_ms, version, resource, term, kind = item["sk"].split("#")
-    rule, _, sentence = item["sentence"].partition(": ")
-    return HistoryLine(
-        int(at_ms), resource, int(term), kind, rule, sentence, int(version), item["evidence"]
-    )
+    said = item["sentence"], item["evidence"]
+    return HistoryEntry(cluster_id, int(version), resource, int(term), int(at_ms), kind, *said)
 
 
-def _read(cluster_id: str, batch: Batch) -> Read:
-    partition = key.cluster_partition_key(cluster_id)
-    state, watch = (partition, key.STATE_SORT_KEY), (partition, WATCH_SORT_KEY)
-    if batch.unread & {state, watch}:
-        return Read(cluster_id, why=batch.why)
-    item = batch.items.get(state)
+def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> Read:
+    item = by_sort_key.get(key.STATE_SORT_KEY)
     if item is None:
-        return Read(cluster_id, why="the table has no state of it")
+        return Read(cluster_id, why=NO_STATE)
     try:
         snapshot = shape.to_snapshot(cluster_id, plain(item))
-        return Read(cluster_id, snapshot, to_seen(plain(batch.items.get(watch, {}))))
+        return Read(cluster_id, snapshot, to_seen(plain(by_sort_key.get(WATCH_SORT_KEY, {}))))
     except Exception as error:  # noqa: BLE001 - whatever is in the item: the others are shown
         return Read(cluster_id, why=f"its item is broken: {type(error).__name__}: {error}")

@@ -21,7 +21,7 @@ PROBED_MS = 180_000
 
 
 class DynamoDbMemory(StateTable):
-    """Implements `watching.WatchMemory`. Only the watch writes here, so no write is conditional."""
+    """Only the watch writes here, so no write is conditional."""
 
     def clusters(self) -> frozenset[str]:
         """One GetItem, and one more for each `IDS_PER_ITEM` ids."""

@@ -192,7 +192,7 @@ class Address:
     metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
     `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
-    nothing; an id alone is older. `recent_moves_ms`: when it moved by itself. `denials`: so often
+    nothing. `recent_moves_ms`: when it moved by itself. `denials`: so often
     in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
     before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
     rate limit stopped the last try to move it.
@@ -239,7 +239,8 @@ class HistoryEntry:
     """One line of a cluster's history.
 
     It is part of the commit that it tells of: `version` is the state's version after that commit,
-    so no two steps share a line, and a step that is written again stays one line.
+    so no two steps share a line, and a step that is written again stays one line. `kind` is grant
+    or note. `evidence`: the reports that were known then, by instance id, as JSON.
     """
 
     cluster_id: str
@@ -250,6 +251,16 @@ class HistoryEntry:
     kind: str
     sentence: str
     evidence: str
+
+    @property
+    def rule(self) -> str:
+        """The rule or verb with which the sentence begins."""
+        return self.sentence.partition(": ")[0]
+
+    @property
+    def text(self) -> str:
+        """The rest of the sentence: what was done, and why."""
+        return self.sentence.partition(": ")[2]
 
 
 AHEAD_SECONDS = 300

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
 from eip_arbiter.fleet.addresses import State
 from eip_arbiter.fleet.clusters import ClusterState, assess, unreadable
-from eip_arbiter.looks import Seen
+from eip_arbiter.looks import Outside, Seen
 
 READING_MS = 6_000
 """No further clusters are read later than this: the answer has to be there before the function's
 time is over."""
+NO_STATE = "the table has no state of it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,18 +30,26 @@ class Read:
 
 
 class FleetReader(Protocol):
-    """Where the states of many clusters are read."""
+    """The table, for those who only look. All but `read` may raise `StoreUnansweredError`."""
 
     def clusters(self) -> frozenset[str]:
-        """Every cluster that the watch has seen.
-
-        Raises:
-            StoreUnansweredError: the table does not answer.
-        """
+        """Every cluster that the watch has seen."""
         ...
 
     def read(self, cluster_ids: Sequence[str]) -> Iterable[Read]:
         """Each of them in its turn, whatever becomes of the others; many are read at once."""
+        ...
+
+    def seen(self, cluster_id: str) -> Seen:
+        """What the last look at the cluster found."""
+        ...
+
+    def outside(self) -> Mapping[str, Outside]:
+        """By public IP, what was seen from outside; nothing where nobody looks from there."""
+        ...
+
+    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        """So many lines of the history at the most, the newest first."""
         ...
 
 

@@ -16,16 +16,16 @@ from eip_arbiter.arbitrate.narrating import moment
 from eip_arbiter.decision import decide, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.checks import Check
 from eip_arbiter.fleet.survey import FleetReader
-from eip_arbiter.looks import Preflight, WatchReader
+from eip_arbiter.looks import Preflight
 from eip_arbiter.operate.by_hand import break_glass
 from eip_arbiter.operate.checkup import ASKING_MS, Asking, checks
 from eip_arbiter.operate.listing import list_clusters
 from eip_arbiter.operate.operations import status
 from eip_arbiter.operate.requests import RefusedError, Request, known_cluster, known_node
-from eip_arbiter.ports import History, HistoryLine, StoreUnansweredError
+from eip_arbiter.ports import StoreUnansweredError
 
 USUAL_LINES, MOST_LINES = 20, 100
 
@@ -35,17 +35,15 @@ class Inspection:
     """What the verbs read from."""
 
     arbiter: Arbiter
-    history: History
-    memory: WatchReader
-    fleet: FleetReader
+    reader: FleetReader
     looks: Preflight
     region: str = ""
 
     def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:
         """The verbs by their names; each raises `RefusedError` for what it cannot answer."""
         return {
-            "list": lambda payload: list_clusters(self.arbiter, self.fleet, payload),
-            "status": lambda payload: status(self.arbiter, payload, self.memory),
+            "list": lambda payload: list_clusters(self.arbiter, self.reader, payload),
+            "status": lambda payload: status(self.arbiter, payload, self.reader),
             "history": self.tell_history,
             "plan": self.plan,
             "doctor": self.doctor,
@@ -61,7 +59,7 @@ class Inspection:
         # The state first: a line that waits there now may be in the history by then, not neither.
         snapshot = known_cluster(self.arbiter.store, cluster)
         try:
-            lines = _with_waiting(self.history.newest(cluster, limit), snapshot)[:limit]
+            lines = _with_waiting(self.reader.newest(cluster, limit), snapshot)[:limit]
         except StoreUnansweredError as error:
             raise RefusedError(f"the history cannot be read: {error}") from error
         return {
@@ -74,12 +72,12 @@ class Inspection:
                     "term": line.term,
                     "kind": line.kind,
                     "rule": line.rule,
-                    "sentence": line.sentence,
+                    "sentence": line.text,
                 }
                 for line in lines
             ],
             "sentence": f"the newest line of {cluster} is of {moment(lines[0].at_ms)}: "
-            f"{lines[0].sentence}"
+            f"{lines[0].text}"
             if lines
             else f"nothing is told of {cluster} yet",
         }
@@ -92,7 +90,7 @@ class Inspection:
         fields.complete()
         snapshot = known_cluster(self.arbiter.store, cluster)
         node = known_node(snapshot, name)
-        seen = self.memory.seen(cluster)
+        seen = self.reader.seen(cluster)
         now = self.arbiter.clock()
         addresses = []
         for address in snapshot.addresses.values():
@@ -178,15 +176,10 @@ class Inspection:
         }
 
 
-def _with_waiting(told: tuple[HistoryLine, ...], snapshot: Snapshot) -> list[HistoryLine]:
+def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: Snapshot) -> list[HistoryEntry]:
     """The history, newest first, with the lines that wait in the state to get there."""
     known = {line.version for line in told}
-    waiting = []
-    for entry in snapshot.waiting:
-        if entry.version not in known:
-            rule, _, sentence = entry.sentence.partition(": ")
-            of = entry.at_ms, entry.resource, entry.term, entry.kind
-            waiting.append(HistoryLine(*of, rule, sentence, entry.version))
+    waiting = [line for line in snapshot.waiting if line.version not in known]
     return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
 
 

@@ -28,7 +28,8 @@ from eip_arbiter.decision.snapshot import (
 from eip_arbiter.fleet.addresses import told
 from eip_arbiter.fleet.checks import troubles
 from eip_arbiter.fleet.clusters import assess
-from eip_arbiter.looks import Ec2Word, Seen, WatchReader
+from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.looks import Ec2Word, Seen
 from eip_arbiter.operate.orders import Wait, cancel, move, order
 from eip_arbiter.operate.outcomes import accepted
 from eip_arbiter.operate.pausing import pause, paused, resume
@@ -96,7 +97,7 @@ def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any
 
 
 def status(
-    arbiter: Arbiter, payload: Mapping[str, Any], memory: WatchReader | None = None
+    arbiter: Arbiter, payload: Mapping[str, Any], memory: FleetReader | None = None
 ) -> dict[str, Any]:
     """Who holds each address, whether each node speaks, and what the rules say right now.
 

@@ -13,7 +13,8 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims, orders
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Order, Snapshot
-from eip_arbiter.ports import History, StoreUnansweredError
+from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.ports import StoreUnansweredError
 
 LOOK_SECONDS = 0.25
 LINES = 40
@@ -30,7 +31,7 @@ class Outcomes:
     """Repeats what R020 says of an order, and judges nothing itself."""
 
     arbiter: Arbiter
-    history: History
+    history: FleetReader
     sleep: Callable[[float], None] = time.sleep
 
     def wait(self, case: Case, order: Order, until_ms: int) -> dict[str, Any]:

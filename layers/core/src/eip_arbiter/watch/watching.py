@@ -6,7 +6,7 @@ it remembers what it saw of each cluster the last time.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import gcd
 from typing import Protocol
@@ -16,7 +16,8 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
-from eip_arbiter.looks import Ec2Word, Outside, Preflight, Seen, Unready, WatchReader
+from eip_arbiter.fleet.survey import NO_STATE, FleetReader
+from eip_arbiter.looks import Ec2Word, Outside, Preflight, Seen, Unready
 from eip_arbiter.ports import Association
 from eip_arbiter.watch.comparing import as_tagged, read_tags
 from eip_arbiter.watch.drifting import drift, put_in_place
@@ -24,8 +25,8 @@ from eip_arbiter.watch.levels import Levels, holder_is_silent, levels
 from eip_arbiter.watch.reaching import tell_answers
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
 
-CLUSTERS_PER_READ, RUN_MS = 50, 40_000
-"""So many clusters are read at once, and so much of the function's time is for all of them."""
+RUN_MS = 40_000
+"""So much of the function's time is for all clusters."""
 IN_TURN = PER_MINUTE // 2
 """So many clusters have their dry runs in one minute."""
 MINUTE_MS = 60_000
@@ -35,7 +36,7 @@ RETIRED_MS = 60 * MINUTE_MS
 """An address without a tag of which no node spoke for so long is taken for retired."""
 
 
-class WatchMemory(WatchReader, Protocol):
+class WatchMemory(FleetReader, Protocol):
     """What the watch remembers from one minute to the next."""
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
@@ -47,22 +48,14 @@ class WatchMemory(WatchReader, Protocol):
         ...
 
 
-def _read_one_by_one(_cluster_ids: Sequence[str]) -> None:
-    """Nothing is read ahead."""
-
-
 @dataclass(frozen=True)
 class Watch:
-    """One run looks at every cluster; `gauges` writes metrics.
-
-    `read_ahead` is told which `CLUSTERS_PER_READ` clusters will be read next.
-    """
+    """One run looks at every cluster; `gauges` writes metrics."""
 
     arbiter: Arbiter
     preflight: Preflight
     memory: WatchMemory
     gauges: Callable[[Mapping[str, float]], None]
-    read_ahead: Callable[[Sequence[str]], None] = _read_one_by_one
 
     def run(self) -> dict[str, int]:
         """Carries on what no report carries on, and looks; returns how many it looked at.
@@ -78,17 +71,18 @@ class Watch:
         gone: set[str] = set()
         failed: Exception | None = tags.failed
         rehearsals, ordered = Rehearsals(self.preflight), _in_turn(every, began)
-        for number, cluster_id in enumerate(ordered):
+        for number, read in enumerate(self.memory.read(ordered)):
+            cluster_id, snapshot = read.cluster_id, read.snapshot
             if self.arbiter.clock() - began > RUN_MS:
                 unknown.update(ordered[number:])
                 self.arbiter.telemetry.failed(
                     f"no time for {len(unknown)} of {len(ordered)} clusters: raise WatchMemory"
                 )
                 break
-            if number % CLUSTERS_PER_READ == 0:
-                self.read_ahead(ordered[number : number + CLUSTERS_PER_READ])
             try:
-                snapshot = self.arbiter.store.read(cluster_id)
+                if snapshot is None and read.why != NO_STATE:
+                    # Read alone, so that trouble with one cluster stays its own.
+                    snapshot = self.arbiter.store.read(cluster_id)
                 if snapshot is None:
                     continue  # another stack's cluster, or none of its nodes has reported yet
                 snapshot, untold = as_tagged(snapshot, tags, self.arbiter.registry)
@@ -98,7 +92,10 @@ class Watch:
                     rehearsals.left = 0
                 is_its_turn = len(ordered) - number <= IN_TURN
                 rehearsed = rehearsals if is_its_turn else Rehearsals(self.preflight, left=0)
-                found[cluster_id] = self._look(snapshot, places, untold, outside, rehearsed)
+                before = read.seen if read.snapshot else self.memory.seen(cluster_id)
+                found[cluster_id] = self._look(
+                    snapshot, places, untold, outside, rehearsed, before=before
+                )
                 if self._is_gone(snapshot, places):
                     gone.add(cluster_id)
             except Exception as error:  # noqa: BLE001 - raised below
@@ -129,9 +126,10 @@ class Watch:
         untold: tuple[str, ...],
         outside: Mapping[str, Outside],
         rehearsals: Rehearsals,
+        *,
+        before: Seen,
     ) -> Levels:
         """Tells what began at the cluster's addresses; returns what is so of it."""
-        before = self.memory.seen(snapshot.cluster_id)
         silent, unready, ec2, cases = {}, {}, {}, list[Case]()
         for resource, address in snapshot.addresses.items():
             case = Case(snapshot, address, self.arbiter.policy, self.arbiter.clock())

@@ -14,12 +14,12 @@ from eip_contract.fields import NAME
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, HistoryEntry, Phase, Snapshot
 from eip_arbiter.fleet.clusters import ClusterState
 from eip_arbiter.fleet.survey import Fleet, FleetReader, Read, look, survey
 from eip_arbiter.fleet.times import ago
 from eip_arbiter.looks import Outside
-from eip_arbiter.ports import History, HistoryLine, StoreUnansweredError
+from eip_arbiter.ports import StoreUnansweredError
 from eip_arbiter.widget.buttons import Buttons
 from eip_arbiter.widget.cluster_page import AddressView, ClusterView, Statement, cluster_page
 from eip_arbiter.widget.last_move import last_grant, stages
@@ -45,14 +45,6 @@ function, and on the operate function for the buttons.
 """
 
 
-class Reader(FleetReader, History, Protocol):
-    """Where all of it is read; each method may raise `StoreUnansweredError`."""
-
-    def outside(self) -> Mapping[str, Outside]:
-        """By public IP, what was seen from outside; nothing where nobody looks from there."""
-        ...
-
-
 class Zones(Protocol):
     """Where nodes are."""
 
@@ -65,7 +57,7 @@ class Zones(Protocol):
 class Board:
     """What the widget reads from; `operate_arn` is the function that its buttons call."""
 
-    reader: Reader
+    reader: FleetReader
     zones: Zones
     policy: Policy
     clock: Callable[[], int]
@@ -159,7 +151,7 @@ class Board:
                 [address.public_ip for address in addresses if address.holder is None],
             ),
             paused_by=snapshot.paused_by,
-            move=grant.sentence if grant and moved else "",
+            move=grant.text if grant and moved else "",
             stages=stages(grant, lines, moved) if grant and moved else (),
             lines=lines[:LINES_SHOWN],
         )
@@ -179,13 +171,13 @@ def _wanted(event: Mapping[str, Any], context: Mapping[str, Any]) -> str:
     return named if isinstance(named, str) and NAME.match(named) else ""
 
 
-def _given_by(address: Address, lines: Sequence[HistoryLine]) -> str:
+def _given_by(address: Address, lines: Sequence[HistoryEntry]) -> str:
     """Who gave the standing order and why, as its line of history ends."""
     if address.order is None:
         return ""
     begins = f"order {address.order.id} is accepted"
-    line = next((line for line in lines if line.sentence.startswith(begins)), None)
-    _, by, who = line.sentence.rpartition(" (by ") if line else ("", "", "")
+    line = next((line for line in lines if line.text.startswith(begins)), None)
+    _, by, who = line.text.rpartition(" (by ") if line else ("", "", "")
     return f" by {who.removesuffix(')')}" if by else ""
 
 

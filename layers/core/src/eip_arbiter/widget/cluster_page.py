@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from eip_arbiter.decision.snapshot import Order
+from eip_arbiter.decision.snapshot import HistoryEntry, Order
 from eip_arbiter.fleet.addresses import AddressState, State
 from eip_arbiter.fleet.clusters import ClusterState
 from eip_arbiter.fleet.times import ago, clock, lasting, until
-from eip_arbiter.ports import HistoryLine
 from eip_arbiter.widget.buttons import Buttons, Target
 from eip_arbiter.widget.last_move import Stage
 from eip_arbiter.widget.markup import Element, element, prose, together
@@ -59,7 +58,7 @@ class ClusterView:
     paused_by: str = ""
     move: str = ""
     stages: Sequence[Stage] = ()
-    lines: Sequence[HistoryLine] = ()
+    lines: Sequence[HistoryEntry] = ()
 
 
 def cluster_page(view: ClusterView, buttons: Buttons, *, is_only: bool) -> tuple[Element, ...]:
@@ -213,16 +212,16 @@ def _after(ms: int) -> str:
     return f"+{ms} ms" if ms < SECOND_MS else f"+{ms / SECOND_MS:.1f} s"
 
 
-def _history(lines: Sequence[HistoryLine], now_ms: int) -> Element:
+def _history(lines: Sequence[HistoryEntry], now_ms: int) -> Element:
     told = [
-        element("li", prose(line.sentence), element("div", _about(line, now_ms), class_="dim"))
+        element("li", prose(line.text), element("div", _about(line, now_ms), class_="dim"))
         for line in lines
     ]
     body = element("ul", *told) if told else element("p", "Nothing yet.", class_="dim")
     return element("section", element("h3", "History"), body, class_="box wide")
 
 
-def _about(line: HistoryLine, now_ms: int) -> str:
+def _about(line: HistoryEntry, now_ms: int) -> str:
     """When, by which rule or verb, and under which term; a line about a whole cluster has none."""
     term = f", term {line.term}" if line.term else ""
     return f"{ago(now_ms - line.at_ms)}, {clock(line.at_ms)}, {line.rule}{term}"

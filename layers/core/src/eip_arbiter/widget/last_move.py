@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.snapshot import HistoryEntry, Phase
 from eip_arbiter.fleet.checks import said_since_ms
-from eip_arbiter.ports import HistoryLine
 
 ORDERS = ("failover", "switchover")
 LATELY_MS = 600_000
@@ -25,12 +24,12 @@ class Stage:
     what: str
 
 
-def last_grant(lines: Sequence[HistoryLine]) -> HistoryLine | None:
+def last_grant(lines: Sequence[HistoryEntry]) -> HistoryEntry | None:
     """The newest grant among the lines, which are newest first."""
     return next((line for line in lines if line.kind == "grant"), None)
 
 
-def stages(grant: HistoryLine, lines: Sequence[HistoryLine], case: Case) -> list[Stage]:
+def stages(grant: HistoryEntry, lines: Sequence[HistoryEntry], case: Case) -> list[Stage]:
     """What is known of the grant's way, in the order of time.
 
     The reports that were known at the grant are its evidence; what came after is in the state,
@@ -52,7 +51,7 @@ def stages(grant: HistoryLine, lines: Sequence[HistoryLine], case: Case) -> list
     )
 
 
-def _ordered(grant: HistoryLine, lines: Sequence[HistoryLine]) -> list[Stage]:
+def _ordered(grant: HistoryEntry, lines: Sequence[HistoryEntry]) -> list[Stage]:
     """The order that led to it, if one did."""
     before = [
         line
@@ -65,7 +64,7 @@ def _ordered(grant: HistoryLine, lines: Sequence[HistoryLine]) -> list[Stage]:
     return [Stage(line.at_ms, f"{line.rule} ordered") for line in before[:1]]
 
 
-def _heard(grant: HistoryLine, holder: str | None) -> list[Stage]:
+def _heard(grant: HistoryEntry, holder: str | None) -> list[Stage]:
     """The last word of the node that ran it before, and the claim of the one that got it."""
     found, former = [], list[Stage]()
     for instance_id, report in _evidence(grant).items():
@@ -82,6 +81,6 @@ def _heard(grant: HistoryLine, holder: str | None) -> list[Stage]:
     return [*former[:1], *found]
 
 
-def _evidence(grant: HistoryLine) -> dict[str, Any]:
+def _evidence(grant: HistoryEntry) -> dict[str, Any]:
     """The reports by instance id; none of a line that has none."""
     return dict(json.loads(grant.evidence)) if grant.evidence else {}
