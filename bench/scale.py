@@ -106,10 +106,6 @@ class Aws:
         self.made["AssociateAddress"] += 1
         return None
 
-    def calls(self, _allocation_id: str) -> int:
-        """As `looks.Preflight` says."""
-        return 1
-
 
 def reading() -> float:
     """Milliseconds of a core in which botocore reads what EC2 says of one instance."""

@@ -88,9 +88,6 @@ class FakeEc2:
                 return cluster_id, Node(instance_id, f"eni-{instance_id}", ("10.0.0.10",))
         return None
 
-    def calls(self, _allocation_id: str) -> int:
-        return 1
-
     def instances(self) -> dict[str, tuple[str, Node]]:
         return {}
 

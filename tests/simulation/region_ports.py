@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from eip_arbiter.arbitrate.announcing import LASTING, Announcement
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.aws.eventbridge_announcer import REPEAT_MS
-from eip_arbiter.aws.route_tables import Place
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.survey import Read
@@ -207,10 +206,6 @@ class Preflight(CountedEc2):
     def surveyed(self) -> Surveyed:
         """The tagged addresses of every kind, and where they are."""
         return Kinds(self, *self._region.surveyed_kinds).surveyed()
-
-    def calls(self, allocation_id: str) -> int:
-        """As `looks.Preflight`."""
-        return 1 if self.knows(allocation_id) else len(Place.of(allocation_id).tables)
 
     def knows(self, any_id: str) -> bool:
         """As the shipped kind."""

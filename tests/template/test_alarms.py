@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.telemetry import ALARMING, PowertoolsTelemetry
-from eip_arbiter.watch.levels import Levels
+from eip_arbiter.watch.levels import levels
 from template.translated import ROOT, SECTIONS, properties
 
 from acceptance.plan import MADE
 
-LEVELS = set(Levels().metrics())
+LEVELS = set(levels())
 """The metrics that the watch writes each minute."""
 
 

@@ -15,7 +15,7 @@ from eip_arbiter.aws.dynamodb_fleet import CLUSTERS_PER_READ
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.looks import Ec2Word, Seen, Unready
-from eip_arbiter.watch.levels import Levels
+from eip_arbiter.watch.levels import levels as calm_levels
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -43,7 +43,7 @@ class TestTheRealFunction:
         assert dry_runs
         assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
         assert cluster.moves(since) == []
-        levels = [(name, "Stack", "eip-arbiter", 0) for name in Levels().metrics()]
+        levels = [(name, "Stack", "eip-arbiter", 0) for name in calm_levels()]
         assert metrics(looked) == levels
         assert lines(looked) == []
 
@@ -74,7 +74,7 @@ class TestReadiness:
         watched.calm()
         before = watched.cluster.item()
         assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-        assert watched.gauges == [Levels().metrics()]
+        assert watched.gauges == [calm_levels()]
         assert watched.seen == Seen()
         assert watched.cluster.item() == before
         assert watched.heard.said == []

@@ -58,9 +58,6 @@ class Ec2:
         self.asked += 1
         return self.code
 
-    def calls(self, _allocation_id: str) -> int:
-        return 1
-
 
 def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     watched: Watched,

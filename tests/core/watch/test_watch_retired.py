@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from core.watch.watched import Watched
-from eip_arbiter.watch.levels import Levels
+from eip_arbiter.watch.levels import levels
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
@@ -51,10 +51,10 @@ def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forg
     assert untagged.look(HOUR) == {"clusters": 1, "not_ready": 0}
     said = f"{untagged.cluster.public_ip} (eip) is retired: EC2 has no tag of {untagged.cluster.id}"
     assert str(untagged.local.told).count(said) == 1
-    assert untagged.gauges[-1] == Levels().metrics()
+    assert untagged.gauges[-1] == levels()
     assert untagged.watch.memory.clusters() == frozenset()
     assert untagged.look() == {"clusters": 0, "not_ready": 0}
-    assert untagged.gauges[-1] == Levels().metrics()
+    assert untagged.gauges[-1] == levels()
 
 
 def test_it_is_back_as_soon_as_its_address_is_tagged_again(

@@ -91,10 +91,6 @@ class Preflight(Protocol):
         """Why EC2 would refuse to associate the address there, or None."""
         ...
 
-    def calls(self, allocation_id: str) -> int:
-        """How many calls of EC2 that takes."""
-        ...
-
     def reached(self, cluster_id: str) -> Mapping[str, bool]:
         """Who reaches the addresses by routes, in sentences, each with whether that is fine."""
         ...

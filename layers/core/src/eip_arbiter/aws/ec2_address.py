@@ -85,10 +85,6 @@ class Ec2Addresses:
             AllowReassociation=True,
         )
 
-    def calls(self, allocation_id: str) -> int:  # noqa: ARG002 - as `Kind`
-        """One."""
-        return 1
-
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """One DescribeAddresses by tag."""
         wanted = {"Name": "tag-key", "Values": [TAG_CLUSTER]}

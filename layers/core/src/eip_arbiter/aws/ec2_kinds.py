@@ -21,10 +21,6 @@ class Kind(FloatingIps, Protocol):
         """Whether an address or association with this id is of this kind."""
         ...
 
-    def calls(self, allocation_id: str) -> int:
-        """How many calls of EC2 a dry run of this address takes."""
-        ...
-
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
         ...
@@ -64,10 +60,6 @@ class Kinds:
     def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
         """As `Kind`."""
         return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip)
-
-    def calls(self, allocation_id: str) -> int:
-        """As `Kind`."""
-        return self._of(allocation_id).calls(allocation_id)
 
     def surveyed(self, cluster_id: str | None = None) -> Surveyed:
         """The tagged addresses of all kinds; of one cluster if it is named.

@@ -96,10 +96,6 @@ class Ec2Routes:
         of_all = next((code for code in codes.values() if code in THROTTLED), None)
         return of_all or next((f"{code} ({table})" for table, code in codes.items() if code), None)
 
-    def calls(self, allocation_id: str) -> int:
-        """One for each table."""
-        return len(Place.of(allocation_id).tables)
-
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """One DescribeRouteTables, and one call more for each prefix list."""
         found: dict[str, Tagged] = {}

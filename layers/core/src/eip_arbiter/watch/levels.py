@@ -5,51 +5,22 @@ A count is of now, whatever was told before, so it lasts exactly as long as what
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection
-from dataclasses import astuple, dataclass
 
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Node
 
 
-@dataclass(frozen=True, slots=True)
-class Levels:
-    """How many are in each trouble now that an alarm is about: addresses, of standbys nodes.
-
-    A level lasts as long as its trouble, unlike an event.
-    """
-
-    not_ready: int = 0
-    holder_silent: int = 0
-    split_brain: int = 0
-    move_failed: int = 0
-    standby_silent: int = 0
-
-    def __add__(self, other: Levels) -> Levels:
-        """Both together."""
-        pairs = zip(astuple(self), astuple(other), strict=True)
-        return Levels(*(mine + theirs for mine, theirs in pairs))
-
-    def metrics(self) -> dict[str, int]:
-        """Each level by the name of its metric."""
-        return {
-            "NotReady": self.not_ready,
-            "HolderSilent": self.holder_silent,
-            "SplitBrain": self.split_brain,
-            "MoveFailed": self.move_failed,
-            "StandbySilent": self.standby_silent,
-        }
-
-
-def levels(cases: Collection[Case], not_ready: int) -> Levels:
-    """The levels of a cluster, of which so many addresses are not ready."""
-    return Levels(
-        not_ready=not_ready,
-        holder_silent=sum(map(holder_is_silent, cases)),
-        split_brain=sum(map(is_split_brain, cases)),
-        move_failed=sum(map(readiness.move_is_stuck, cases)),
-        standby_silent=len(_silent_standbys(cases)),
+def levels(cases: Collection[Case] = (), not_ready: int = 0) -> Counter[str]:
+    """By metric, how many of these addresses are in each trouble; of standbys, how many nodes."""
+    return Counter(
+        NotReady=not_ready,
+        HolderSilent=sum(map(holder_is_silent, cases)),
+        SplitBrain=sum(map(is_split_brain, cases)),
+        MoveFailed=sum(map(readiness.move_is_stuck, cases)),
+        StandbySilent=len(_silent_standbys(cases)),
     )
 
 

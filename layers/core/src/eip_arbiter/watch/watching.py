@@ -6,6 +6,7 @@ it remembers what it saw of each cluster the last time.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import gcd
@@ -21,7 +22,7 @@ from eip_arbiter.looks import Ec2Word, Outside, Preflight, Seen, Unready
 from eip_arbiter.ports import Association
 from eip_arbiter.watch.comparing import as_tagged, read_tags
 from eip_arbiter.watch.drifting import drift, put_in_place
-from eip_arbiter.watch.levels import Levels, holder_is_silent, levels
+from eip_arbiter.watch.levels import holder_is_silent, levels
 from eip_arbiter.watch.reaching import tell_answers
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
 
@@ -66,7 +67,7 @@ class Watch:
         tags = read_tags(self.preflight, self.arbiter.telemetry)
         known, outside = self.memory.clusters(), self.memory.outside()
         every = known | tags.addresses.clusters.keys()
-        found: dict[str, Levels] = {}
+        found: dict[str, Counter[str]] = {}
         unknown: set[str] = set()
         gone: set[str] = set()
         failed: Exception | None = tags.failed
@@ -109,15 +110,13 @@ class Watch:
         now_known = (known | found.keys()) - gone
         if now_known != known:
             self.memory.keep_clusters(now_known)
-        total = sum(found.values(), Levels())
         # Nobody can say that a cluster that could not be looked at is ready ...
-        total += Levels(not_ready=len(unknown))
+        total = sum(found.values(), levels(not_ready=len(unknown)))
         # ... nor that it has no other trouble: without a value an alarm stays as it is.
-        told = {name: n for name, n in total.metrics().items() if n or not unknown}
-        self.gauges(told)
+        self.gauges({name: total[name] for name in levels() if total[name] or not unknown})
         if failed:
             raise failed
-        return {"clusters": len(found), "not_ready": total.not_ready}
+        return {"clusters": len(found), "not_ready": total["NotReady"]}
 
     def _look(
         self,
@@ -128,7 +127,7 @@ class Watch:
         rehearsals: Rehearsals,
         *,
         before: Seen,
-    ) -> Levels:
+    ) -> Counter[str]:
         """Tells what began at the cluster's addresses; returns what is so of it."""
         silent, unready, ec2, cases = {}, {}, {}, list[Case]()
         for resource, address in snapshot.addresses.items():
