@@ -164,8 +164,8 @@ def later_pause_replaces_a_longer_one() -> list[Patch]:
     """A pause does not look at the one that stands."""
     original = requests.known_cluster
 
-    def known(store: Any, cluster: str) -> Snapshot:
-        return dataclasses.replace(original(store, cluster), paused_until_ms=0)
+    def known(store: Any, fields: Any) -> Snapshot:
+        return dataclasses.replace(original(store, fields), paused_until_ms=0)
 
     return [(operations, "known_cluster", known)]
 

@@ -97,8 +97,8 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
         (
             {"verb": "history", "limit": 101},
             [
-                "cluster is missing: it names the cluster",
                 "limit is 101: it is a whole number from 1 to 100",
+                "cluster is missing: it names the cluster",
             ],
         ),
         (
@@ -118,8 +118,8 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             [
                 f"target is '': it names the node that is to get the address, {NAME}",
                 "force is 'yes': it is true or false",
-                f"cluster is 'a b': it names the cluster, {NAME}",
                 f"resource is 7: it names Pacemaker's resource, {NAME}",
+                f"cluster is 'a b': it names the cluster, {NAME}",
             ],
         ),
         (
@@ -145,8 +145,8 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             {"verb": "acknowledge", "resource": "<b>", "x": 1},
             [
                 "acknowledge does not know 'x': it knows by, cluster, reason, resource",
-                "cluster is missing: it names the cluster",
                 f"resource is '<b>': it names Pacemaker's resource, {NAME}",
+                "cluster is missing: it names the cluster",
             ],
         ),
     ],

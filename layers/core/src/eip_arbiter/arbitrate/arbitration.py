@@ -184,7 +184,7 @@ class Arbiter:
     def write_order(self, case: Case, order: Order | None, sentence: str) -> Committed | LostRace:
         """Sets or ends the order of an address's group; `sentence` is its line of history."""
         snapshot, address = case.snapshot, ordered(case.ordered, order)
-        line = narrating.line(snapshot, address, kind="note", at_ms=case.now_ms, sentence=sentence)
+        line = narrating.line(snapshot, address, case.now_ms, sentence)
         return self.store.commit(snapshot, address, (), line)
 
     def follow(self, snapshot: Snapshot) -> Snapshot:

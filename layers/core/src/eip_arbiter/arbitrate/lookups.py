@@ -81,17 +81,14 @@ class Lookups:
                     f"EC2 was asked about {instance_id} a moment ago; it is asked again within "
                     f"{pause_ms // 1000} s",
                 )
-        self._note(report, now_ms, last)
+        self.refresh(report, now_ms)
 
     def refresh(self, report: NodeReport, now_ms: int) -> None:
-        """Notes that EC2 is asked now about a registered node; see `may_refresh`."""
-        self._note(report, now_ms, self._last.get(report.instance_id))
-
-    def _note(self, report: NodeReport, now_ms: int, last: _Lookup | None) -> None:
+        """Notes that EC2 is asked now, whatever the pause; see `may_refresh`."""
+        last = self._last.pop(report.instance_id, None)
         pause_ms = FIRST_PAUSE_MS
         if last and last.answered and 0 <= now_ms - last.at_ms < QUIET_MS:
             pause_ms = min(2 * last.pause_ms, LONGEST_PAUSE_MS)
-        self._last.pop(report.instance_id, None)
         if len(self._last) >= MOST_INSTANCES:
             del self._last[next(iter(self._last))]
         self._last[report.instance_id] = _Lookup(now_ms, pause_ms)

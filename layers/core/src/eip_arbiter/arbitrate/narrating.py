@@ -42,16 +42,16 @@ def where(snapshot: Snapshot, address: Address) -> str:
 
 
 def line(
-    snapshot: Snapshot, address: Address | None, *, kind: str, at_ms: int, sentence: str
+    snapshot: Snapshot, address: Address | None, at_ms: int, sentence: str, kind: str = "note"
 ) -> HistoryEntry:
     """The line of a step that is about to be committed on this snapshot.
 
     Args:
         snapshot: what the step rests on; its reports are the line's evidence.
         address: as the step leaves it, None where the step is about the whole cluster.
-        kind: grant or note.
         at_ms: when, by the arbiter's clock.
         sentence: the rule or verb, a colon, and what was done and why.
+        kind: grant or note.
     """
     return HistoryEntry(
         cluster_id=snapshot.cluster_id,

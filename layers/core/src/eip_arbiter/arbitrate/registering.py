@@ -203,7 +203,7 @@ class Registry:
     def _line(self, snapshot: Snapshot, address: Address, sentence: str) -> HistoryEntry:
         """A line of history about an address that tags changed, not a decision."""
         sentence = f"tags: {sentence}"
-        return line(snapshot, address, kind="note", at_ms=self.clock(), sentence=sentence)
+        return line(snapshot, address, self.clock(), sentence)
 
     def _forget_terminated(self, snapshot: Snapshot) -> None:
         """A cluster whose instances are replaced again and again must not grow for ever."""

@@ -190,7 +190,7 @@ class Settler:
         """The grant in force is to be carried out once more, under its own term."""
         at_ms = self.clock()
         moving = replace(address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_ms)
-        line = narrating.line(snapshot, moving, kind="note", at_ms=at_ms, sentence=f"R031: {why}")
+        line = narrating.line(snapshot, moving, at_ms, f"R031: {why}")
         outcome = self.store.commit(snapshot, moving, (), line)
         if not isinstance(outcome, Committed):
             return None

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG
 from eip_arbiter.aws.ec2_address import Ec2Addresses
-from eip_arbiter.aws.ec2_calls import failed, once
+from eip_arbiter.aws.ec2_calls import listed, once
 from eip_arbiter.aws.ec2_instances import node_of
 from eip_arbiter.aws.ec2_kinds import Kind, Kinds
 from eip_arbiter.aws.tags import TAG_CLUSTER
@@ -55,19 +53,9 @@ class Ec2(Kinds):
 
     def instances(self) -> dict[str, tuple[str, Node]]:
         """One DescribeInstances for all clusters of the region, and more if there are many."""
-        pages = self._client.get_paginator("describe_instances").paginate(
-            Filters=[{"Name": "tag-key", "Values": [TAG_CLUSTER]}],
-            PaginationConfig={"PageSize": INSTANCES_PER_PAGE},
-        )
-        try:
-            described = [
-                instance
-                for page in pages
-                for reservation in page["Reservations"]
-                for instance in reservation["Instances"]
-            ]
-        except (ClientError, BotoCoreError) as error:
-            raise failed(error) from error
+        call, tagged = self._client.describe_instances, {"Name": "tag-key", "Values": [TAG_CLUSTER]}
+        reservations = listed(call, "Reservations", Filters=[tagged], MaxResults=INSTANCES_PER_PAGE)
+        described = [instance for each in reservations for instance in each["Instances"]]
         found = {instance["InstanceId"]: node_of(instance) for instance in described}
         return {instance_id: node for instance_id, node in found.items() if node}
 

@@ -76,3 +76,14 @@ def failed(error: ClientError | BotoCoreError) -> MoveFailedError:
         refused = code in THROTTLED or status < SERVER_ERROR
         return MoveFailedError(code, str(error), refused=refused)
     return MoveFailedError(type(error).__name__, str(error))
+
+
+def listed(call: Callable[..., Any], what: str, **parameters: Any) -> list[Any]:
+    """What all pages of an answer list under this key; each is asked for `once`."""
+    found = []
+    while True:
+        answer = once(call, **parameters)
+        found += answer[what]
+        if not answer.get("NextToken"):
+            return found
+        parameters["NextToken"] = answer["NextToken"]

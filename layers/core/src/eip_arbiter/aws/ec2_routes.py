@@ -10,9 +10,9 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from eip_arbiter.aws.ec2_calls import once, refused
+from eip_arbiter.aws.ec2_calls import listed, once, refused
 from eip_arbiter.aws.route_tables import KIND, Place, carried, reach, target, where
 from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES, declared, wrong_entries
 from eip_arbiter.ports import NOT_CHANGED, THROTTLED, Association, MoveFailedError, Tagged
@@ -228,11 +228,5 @@ def _described(client: EC2Client, name: str, *values: str) -> list[RouteTableTyp
     Raises:
         MoveFailedError: EC2 refused or did not answer in time.
     """
-    wanted: dict[str, Any] = {"Filters": [{"Name": name, "Values": list(values)}]}
-    found: list[RouteTableTypeDef] = []
-    while True:
-        answer = once(client.describe_route_tables, **wanted)
-        found += answer["RouteTables"]
-        if not answer.get("NextToken"):
-            return found
-        wanted["NextToken"] = answer["NextToken"]
+    wanted = [{"Name": name, "Values": list(values)}]
+    return listed(client.describe_route_tables, "RouteTables", Filters=wanted)

@@ -27,12 +27,10 @@ from eip_arbiter.ports import StoreUnansweredError
 def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Says what to type, and notes in the history who asked; it moves nothing."""
     fields, now = Request("break-glass", payload), arbiter.clock()
-    cluster = fields.name("cluster", "the cluster")
     resource = fields.resource()
     name = fields.name("target", "the node that is to serve")
     author = fields.author()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    snapshot = known_cluster(arbiter.store, fields)
     address, target = known_address(snapshot, resource), known_node(snapshot, name)
     resource = address.resource
     it = f"{address.public_ip} ({resource})"
@@ -44,9 +42,7 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
     moves_from = _runs_on(snapshot, resource, target)
     pacemaker = start_command(resource, target.name, moves_from)
     said = f"the commands that bring {it} to {target.name} by hand were told"
-    line = narrating.line(
-        snapshot, address, kind="note", at_ms=now, sentence=f"break-glass: {said}{author}"
-    )
+    line = narrating.line(snapshot, address, now, f"break-glass: {said}{author}")
     is_noted = True
     try:
         after = unless_lost(arbiter.store.commit(snapshot, address, (), line))

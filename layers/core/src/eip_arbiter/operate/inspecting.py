@@ -53,18 +53,16 @@ class Inspection:
     def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """The last moves, refusals and orders of a cluster, newest first."""
         fields = Request("history", payload)
-        cluster = fields.name("cluster", "the cluster")
         limit = fields.whole("limit", 1, MOST_LINES, USUAL_LINES)
-        fields.complete()
         # The state first: a line that waits there now may be in the history by then, not neither.
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         try:
-            lines = _with_waiting(self.reader.newest(cluster, limit), snapshot)[:limit]
+            lines = _with_waiting(self.reader.newest(snapshot.cluster_id, limit), snapshot)[:limit]
         except StoreUnansweredError as error:
             raise RefusedError(f"the history cannot be read: {error}") from error
         return {
             "outcome": "ok",
-            "cluster": cluster,
+            "cluster": snapshot.cluster_id,
             "lines": [
                 {
                     "at": moment(line.at_ms),
@@ -76,21 +74,19 @@ class Inspection:
                 }
                 for line in lines
             ],
-            "sentence": f"the newest line of {cluster} is of {moment(lines[0].at_ms)}: "
+            "sentence": f"the newest line of {snapshot.cluster_id} is of {moment(lines[0].at_ms)}: "
             f"{lines[0].text}"
             if lines
-            else f"nothing is told of {cluster} yet",
+            else f"nothing is told of {snapshot.cluster_id} yet",
         }
 
     def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """What would become of each address if this node failed now, and why not."""
         fields = Request("plan", payload)
-        cluster = fields.name("cluster", "the cluster")
         name = fields.name("node", "the node that would fail")
-        fields.complete()
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         node = known_node(snapshot, name)
-        seen = self.reader.seen(cluster)
+        seen = self.reader.seen(snapshot.cluster_id)
         now = self.arbiter.clock()
         addresses = []
         for address in snapshot.addresses.values():
@@ -101,7 +97,7 @@ class Inspection:
             addresses.append(planned)
         return {
             "outcome": "ok",
-            "cluster": cluster,
+            "cluster": snapshot.cluster_id,
             "node": node.name,
             "addresses": addresses,
             "sentence": "; ".join(f"{planned['sentence']}" for planned in addresses),
@@ -161,18 +157,17 @@ class Inspection:
     def doctor(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """Every check of the control plane's side, in words."""
         fields = Request("doctor", payload)
-        cluster = fields.name("cluster", "the cluster")
-        fields.complete()
         policy, clock = self.arbiter.policy, self.arbiter.clock
         asking = Asking(self.looks, clock, clock() + ASKING_MS)
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         found = checks(snapshot, policy, clock(), asking)
         problems = dict.fromkeys(check.sentence for check in found if not check.ok)
         return {
             "outcome": "problems" if problems else "ok",
-            "cluster": cluster,
+            "cluster": snapshot.cluster_id,
             "checks": [_shown(check) for check in found],
-            "sentence": "; ".join(problems) or f"{cluster} is well: all {len(found)} checks hold",
+            "sentence": "; ".join(problems)
+            or f"{snapshot.cluster_id} is well: all {len(found)} checks hold",
         }
 
 

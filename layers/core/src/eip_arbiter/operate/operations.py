@@ -20,7 +20,6 @@ from eip_arbiter.decision import claims, decide, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import (
     Address,
-    HistoryEntry,
     Node,
     Order,
     Snapshot,
@@ -104,19 +103,17 @@ def status(
     `memory` has what the watch saw last; with it, `state` and `needs` are the same as in `list`.
     """
     fields = Request("status", payload)
-    cluster = fields.name("cluster", "the cluster")
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    snapshot = known_cluster(arbiter.store, fields)
     now = arbiter.clock()
     until_ms = snapshot.paused_until_ms if snapshot.paused_until_ms > now else None
     places = [narrating.where(snapshot, address) for address in snapshot.addresses.values()]
     held_back = [paused(snapshot)] if until_ms else []
-    seen = memory.seen(cluster) if memory else Seen()
+    seen = memory.seen(snapshot.cluster_id) if memory else Seen()
     whole = assess(snapshot, seen, arbiter.policy, now)
     wrong = troubles(snapshot, arbiter.policy, now)
     return {
         "outcome": "ok",
-        "cluster": cluster,
+        "cluster": snapshot.cluster_id,
         "state": whole.state,
         "needs": list(whole.needs),
         "version": snapshot.version,
@@ -133,24 +130,23 @@ def status(
             for node in sorted(snapshot.nodes.values(), key=lambda node: node.name)
         ],
         "troubles": wrong,
-        "sentence": "; ".join([*whole.wrong, *held_back, *places]) or f"{cluster} has no address",
+        "sentence": "; ".join([*whole.wrong, *held_back, *places])
+        or f"{snapshot.cluster_id} has no address",
     }
 
 
 def acknowledge(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes the flap brake off an address: the moves so far are forgotten."""
     fields, now = Request("acknowledge", payload), arbiter.clock()
-    cluster = fields.name("cluster", "the cluster")
     resource = fields.resource()
     author = fields.author()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    snapshot = known_cluster(arbiter.store, fields)
     address = known_address(snapshot, resource)
     after = replace(address, recent_moves_ms=())
     moves = len(address.recent_moves_ms)
     counted = f"{moves} moves are acknowledged and no longer count" if moves else "no moves counted"
     sentence = f"{address.public_ip} ({address.resource}): {counted}"
-    line = _note(snapshot, after, now, f"acknowledge: {sentence}{author}")
+    line = narrating.line(snapshot, after, now, f"acknowledge: {sentence}{author}")
     arbiter.follow(unless_lost(arbiter.store.commit(snapshot, after, (), line)))
     return {"outcome": "acknowledged", "sentence": sentence}
 
@@ -158,11 +154,9 @@ def acknowledge(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
 def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes a node with all that is known of it out of the state; one that reports comes back."""
     fields, now = Request("forget", payload), arbiter.clock()
-    cluster = fields.name("cluster", "the cluster")
     name = fields.name("node", "the node that is to be forgotten")
     author = fields.author()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    snapshot = known_cluster(arbiter.store, fields)
     node = known_node(snapshot, name)
     for address in snapshot.addresses.values():
         it = f"{address.public_ip} ({address.resource})"
@@ -174,17 +168,10 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
             raise RefusedError(f"order {address.order.id} is to move {it} to {node.name}")
     who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
     sentence = f"{who} is forgotten; if its agent still reports, it registers anew"
-    line = _note(snapshot, None, now, f"forget: {sentence}{author}")
+    line = narrating.line(snapshot, None, now, f"forget: {sentence}{author}")
     after = unless_lost(arbiter.store.forget(snapshot, (node.instance_id,), line))
     arbiter.outbox.tell(after, after.waiting)
     return {"outcome": "forgotten", "sentence": sentence}
-
-
-def _note(
-    snapshot: Snapshot, address: Address | None, asked_at_ms: int, sentence: str
-) -> HistoryEntry:
-    """What an operator did; its time is that of the request, before what follows from it."""
-    return narrating.line(snapshot, address, kind="note", at_ms=asked_at_ms, sentence=sentence)
 
 
 def _address_status(

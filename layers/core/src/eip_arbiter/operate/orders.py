@@ -143,9 +143,8 @@ def move(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
 
 def _case(arbiter: Arbiter, fields: Request) -> Case:
     """Reads the last fields of a request, and the state of the address that they name."""
-    cluster, resource = fields.name("cluster", "the cluster"), fields.resource()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    resource = fields.resource()
+    snapshot = known_cluster(arbiter.store, fields)
     return Case(snapshot, known_address(snapshot, resource), arbiter.policy, arbiter.clock())
 
 

@@ -11,7 +11,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
+from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.operate.requests import (
     TRIES,
     OvertakenError,
@@ -40,12 +40,10 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     A move that was granted goes on.
     """
     fields, now = Request("pause", payload), arbiter.clock()
-    cluster = fields.name("cluster", "the cluster")
     until_ms = _until(fields, now)
     said = fields.said()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
-    minutes = -(-(until_ms - now) // 60_000)
+    snapshot = known_cluster(arbiter.store, fields)
+    cluster, minutes = snapshot.cluster_id, -(-(until_ms - now) // 60_000)
     moves = "no address moves but by order, and none follows a service that Pacemaker moves"
     sentence = f"{cluster} is paused for {minutes} min: {moves}"
     replaced = ""
@@ -57,7 +55,7 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
                 f"{cluster} is paused {replaced} already, which is longer; `resume` ends it"
             )
         sentence += f"; it was paused {replaced} before"
-    line = _line(snapshot, now, f"pause: {sentence}{_in_brackets(said)}")
+    line = narrating.line(snapshot, None, now, f"pause: {sentence}{_in_brackets(said)}")
     kept = PauseSaid(said, replaced)
     after = unless_lost(arbiter.store.pause(snapshot, until_ms, line, kept))
     arbiter.outbox.tell(after, after.waiting)
@@ -102,22 +100,20 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     Where other writes come first, one of them may be a pause: nobody asked for the end of that.
     """
     fields, now = Request("resume", payload), arbiter.clock()
-    cluster = fields.name("cluster", "the cluster")
     author = fields.author()
-    fields.complete()
-    snapshot = known_cluster(arbiter.store, cluster)
+    snapshot = known_cluster(arbiter.store, fields)
     meant = snapshot.paused_until_ms
-    sentence = f"{cluster} was not paused; the rules decide, as before"
+    sentence = f"{snapshot.cluster_id} was not paused; the rules decide, as before"
     if meant > now:
-        sentence = f"{cluster} is decided by the rules again"
+        sentence = f"{snapshot.cluster_id} is decided by the rules again"
         who = _in_brackets(snapshot.paused_by)
         sentence += f"; its pause{who} would have ended at {moment(meant)}"
     for _ in range(TRIES):
-        line = _line(snapshot, now, f"resume: {sentence}{author}")
+        line = narrating.line(snapshot, None, now, f"resume: {sentence}{author}")
         try:
             after = unless_lost(arbiter.store.pause(snapshot, 0, line))
         except OvertakenError:
-            snapshot = known_cluster(arbiter.store, cluster)
+            snapshot = known_cluster(arbiter.store, fields)
             if snapshot.paused_until_ms in (meant, 0):
                 continue
             told = f"{paused(snapshot)}, which came after your `resume`; another one ends it"
@@ -125,10 +121,6 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         arbiter.follow(after)
         return {"outcome": "resumed", "sentence": sentence}
     raise RefusedError("the state changed again and again, and nothing was done; ask again")
-
-
-def _line(snapshot: Snapshot, asked_at_ms: int, sentence: str) -> HistoryEntry:
-    return narrating.line(snapshot, None, kind="note", at_ms=asked_at_ms, sentence=sentence)
 
 
 def _in_brackets(said: str) -> str:

@@ -129,8 +129,10 @@ class Request:
         self.wrong(f"{name} {what}: {means}")
 
 
-def known_cluster(store: Store, cluster: str) -> Snapshot:
-    """The cluster's state."""
+def known_cluster(store: Store, fields: Request) -> Snapshot:
+    """The state of the cluster that a request names; all its other fields were read before."""
+    cluster = fields.name("cluster", "the cluster")
+    fields.complete()
     try:
         snapshot = store.read(cluster)
     except StoreUnansweredError as error:

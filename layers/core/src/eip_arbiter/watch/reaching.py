@@ -42,9 +42,7 @@ def tell_answers(
                 f"outside: {narrating.where(snapshot, address)}, and answers from outside: seen at "
                 f"{narrating.moment(first_ms)}, {after_s} s after it was settled there"
             )
-            line = narrating.line(
-                snapshot, address, kind="note", at_ms=arbiter.clock(), sentence=sentence
-            )
+            line = narrating.line(snapshot, address, arbiter.clock(), sentence)
             outcome = arbiter.store.commit(snapshot, address, (), line)
             if not isinstance(outcome, Committed):
                 break
