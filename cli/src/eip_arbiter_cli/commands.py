@@ -12,7 +12,7 @@ from rich.live import Live
 
 from eip_arbiter_cli import __version__, tables
 from eip_arbiter_cli.exits import MEANINGS, CommandError, Exit
-from eip_arbiter_cli.moving import add_moves
+from eip_arbiter_cli.moving import cancel, failover, move, switchover
 from eip_arbiter_cli.options import (
     NO_CLUSTER,
     Context,
@@ -103,7 +103,7 @@ def status(context: Context, cluster: str | None, watch: bool) -> Exit:
 
     def look() -> tuple[Any, Any, Exit]:
         answer = context.plane.ask("status", cluster=name)
-        is_ok = answer.get("state", "critical" if answer["troubles"] else "ok") == "ok"
+        is_ok = answer["state"] == "ok"
         return answer, tables.status(answer), Exit.OK if is_ok else Exit.PROBLEMS
 
     return _watch(context, look, again=watch)
@@ -151,7 +151,8 @@ def doctor(context: Context, cluster: str | None) -> Exit:
     return Exit.OK if all(check["ok"] for check in answer["checks"]) else Exit.PROBLEMS
 
 
-add_moves(cli)
+for each in (switchover, failover, move, cancel):
+    cli.add_command(each)
 
 
 @cli.command()

@@ -25,12 +25,6 @@ _MOST_FAILURES = 10
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
 
-def add_moves(group: click.Group) -> None:
-    """Adds the commands of this module."""
-    for command in (switchover, failover, move, cancel):
-        group.add_command(command)
-
-
 def _move_options(command: Any) -> Any:
     for option in (
         click.argument("cluster", required=False, shell_complete=complete_cluster),
@@ -210,7 +204,7 @@ def _show_plan(
 ) -> None:
     """What is true now and what would happen, above the question."""
     context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
-    for problem in before.get("needs", before["troubles"]):
+    for problem in before["needs"]:
         context.tell(f"Problem: {problem}", tables.COLOURS["warning"])
     since = f", for {tables.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
     context.tell(f"Now: {_it(address)} is on {address['holder'] or 'no node'}{since}.")

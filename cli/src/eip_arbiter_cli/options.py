@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, TypeVar
 
 import click
@@ -29,8 +30,6 @@ class Context:
     """One run of the command: its options, over the configuration file."""
 
     chosen: dict[str, Any] = field(default_factory=dict)
-    _config: dict[str, str] | None = None
-    _plane: ControlPlane | None = None
 
     order: str = ""
     """The order that was sent, for who breaks the command off."""
@@ -46,18 +45,12 @@ class Context:
             return stack
         if any(os.environ.get(variable) for variable in _AWS_VARIABLES.get(name, ())):
             return ""
-        if self._config is None:
-            self._config = read_config()
-        return self._config.get(name, "")
+        return read_config().get(name, "")
 
-    @property
+    @cached_property
     def plane(self) -> ControlPlane:
         """The control plane that is asked."""
-        if self._plane is None:
-            self._plane = ControlPlane(
-                self.setting("stack"), self.setting("region"), self.setting("profile")
-            )
-        return self._plane
+        return ControlPlane(self.setting("stack"), self.setting("region"), self.setting("profile"))
 
     @property
     def wants_json(self) -> bool:

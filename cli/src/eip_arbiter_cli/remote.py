@@ -9,7 +9,7 @@ import os
 import socket
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -90,7 +90,6 @@ class ControlPlane:
     region: str = ""
     profile: str = ""
     found_name: str = ""
-    _outputs: dict[str, str] = field(default_factory=dict)
 
     @cached_property
     def _session(self) -> boto3.Session:
@@ -106,25 +105,13 @@ class ControlPlane:
         )
         return self._session.client(service, config=config)  # type: ignore[call-overload]
 
-    @property
+    @cached_property
     def outputs(self) -> Mapping[str, str]:
         """The stack's outputs.
 
         Raises:
             CommandError: there is no such stack, or it is not said which one.
         """
-        if not self._outputs:
-            self._outputs = self._find()
-        return self._outputs
-
-    @property
-    def where(self) -> str:
-        """The stack, its region and its account, for a question."""
-        policy = self.outputs.get("OperatorPolicyArn", "").split(":")
-        account = f", account {policy[4]}" if len(policy) > 4 else ""  # noqa: PLR2004 - an ARN's part
-        return f"{self.found_name} in {self._client('lambda').meta.region_name}{account}"
-
-    def _find(self) -> dict[str, str]:
         name = self.stack or DEFAULT_STACK
         client = _told(lambda: self._client("cloudformation"))
         try:
@@ -142,6 +129,13 @@ class ControlPlane:
                 Exit.USAGE,
             )
         return outputs
+
+    @property
+    def where(self) -> str:
+        """The stack, its region and its account, for a question."""
+        policy = self.outputs.get("OperatorPolicyArn", "").split(":")
+        account = f", account {policy[4]}" if len(policy) > 4 else ""  # noqa: PLR2004 - an ARN's part
+        return f"{self.found_name} in {self._client('lambda').meta.region_name}{account}"
 
     def _search(self, client: Any) -> list[Any]:
         """The only stack that looks like ours, whatever its name."""

@@ -79,8 +79,7 @@ def clusters(answer: Mapping[str, Any]) -> RenderableType:
 
 def status(answer: Mapping[str, Any]) -> RenderableType:
     """`status`: what is wrong first, then who holds what, then each node's last report."""
-    troubles = answer.get("needs", answer["troubles"])
-    state = answer.get("state", "critical" if troubles else "ok")
+    troubles, state = answer["needs"], answer["state"]
     parts: list[RenderableType] = [Text.assemble(f"{answer['cluster']}: ", _state(state))]
     parts += [Text(f"  {trouble}", style=COLOURS[state]) for trouble in troubles]
     addresses = _table("ADDRESS", "HOLDER", "SINCE", "FAILOVER", "TERM", "PHASE", "ORDER")
