@@ -6,13 +6,10 @@ however it is sent, and no body is read: a hostile client can delay other client
 
 from __future__ import annotations
 
-import io
+import contextlib
 import socket
-import socketserver
 import time
-from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler
-from typing import Any, Callable
+from typing import Callable
 
 from eip_agent.remember.board import Outcome
 
@@ -30,52 +27,29 @@ def serve(port: int, text: Callable[[], bytes], say: Callable[..., None]) -> Non
     listening = Outcome(f"Listening on {LOOPBACK}:{port}", say)
     while True:
         try:
-            server = _Server(port, text)
+            server = socket.create_server((LOOPBACK, port))
         except OSError as error:
             listening.failed(str(error.errno), str(error))
             time.sleep(_LISTEN_AGAIN_SECONDS)
             continue
         listening.succeeded()
         while True:
-            server.handle_request()
+            # A client that hung up, or was too slow, is no news.
+            with contextlib.suppress(OSError), server.accept()[0] as connection:
+                connection.sendall(_answer(_read_head(connection), text))
             time.sleep(_PAUSE_SECONDS)
 
 
-class _Server(socketserver.TCPServer):
-    """Not `http.server.HTTPServer`, which looks up its own name and may wait for a resolver."""
-
-    allow_reuse_address = True
-
-    def __init__(self, port: int, text: Callable[[], bytes]) -> None:
-        self.text = text
-        super().__init__((LOOPBACK, port), _Handler)
-
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that hung up, or was too slow, is no news."""
-
-
-class _Handler(BaseHTTPRequestHandler):
-    server: _Server
-    server_version, sys_version = "eip-agent", ""
-
-    def setup(self) -> None:
-        super().setup()
-        self.rfile = io.BytesIO(_read_head(self.connection))
-
-    def do_GET(self) -> None:
-        """Answers `/metrics`."""
-        if self.path != "/metrics":
-            self.send_error(HTTPStatus.NOT_FOUND)
-            return
-        body = self.server.text()
-        self.send_response(HTTPStatus.OK)
-        self.send_header("Content-Type", CONTENT_TYPE)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - its base's name
-        """Keeps quiet: a scrape every 15 s is no news."""
+def _answer(request: bytes, text: Callable[[], bytes]) -> bytes:
+    if request.startswith(b"GET /metrics "):
+        status, body = "200 OK", text()
+    else:
+        status, body = (
+            "404 Not Found" if request.startswith(b"GET ") else "501 Not Implemented",
+            b"",
+        )
+    head = f"HTTP/1.0 {status}\r\nContent-Type: {CONTENT_TYPE}\r\nContent-Length: {len(body)}"
+    return f"{head}\r\n\r\n".encode() + body
 
 
 def _read_head(connection: socket.socket) -> bytes:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Callable
 
 from eip_agent import __version__
 from eip_agent.metrics import figures
+from eip_agent.metrics.endpoint import serve
 from eip_agent.remember.board import Outcome
 
 if TYPE_CHECKING:
@@ -54,9 +55,6 @@ class Exporter:
         if self._path:
             self._writer.start()
         if self._settings.metrics_port:
-            # Only who wants it pays for Python's HTTP server, which takes most of a megabyte.
-            from eip_agent.metrics.endpoint import serve  # noqa: PLC0415
-
             serving = int(self._settings.metrics_port), self.text, self._say
             threading.Thread(target=serve, args=serving, name="metrics http", daemon=True).start()
 
