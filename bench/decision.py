@@ -12,9 +12,10 @@ import builders
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
 from eip_arbiter.decision.snapshot import LastReport, Snapshot
-from eip_arbiter.ports import LostRace, Recorded
+from eip_arbiter.ports import Committed, LostRace
 from eip_contract.envelope import parse_envelope, source_for
 from eip_contract.report import DETAIL_TYPE, NodeReport
+from silent import Silent
 
 ACCOUNT, REGION = "123456789012", "eu-central-1"
 
@@ -26,11 +27,11 @@ class _AtTheDoor:
         self._snapshot = snapshot
         self.commits = 0
 
-    def record_report(self, report: NodeReport, received_at_ms: int, late_ms: int) -> Recorded:
+    def record_report(self, report: NodeReport, received_at_ms: int, late_ms: int) -> Committed:
         node = self._snapshot.nodes[report.instance_id]
         heard = replace(node, report=LastReport.of(report, received_at_ms, late_ms))
         nodes = {**self._snapshot.nodes, report.instance_id: heard}
-        return Recorded(replace(self._snapshot, nodes=nodes))
+        return Committed(replace(self._snapshot, nodes=nodes))
 
     def commit(self, *_: object) -> LostRace:
         self.commits += 1
@@ -104,6 +105,7 @@ def _work(snapshot: Snapshot, report: NodeReport) -> tuple[Callable[[], object],
         telemetry=_Silent(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
+        announcer=Silent(),
     )
 
     def take_in() -> None:

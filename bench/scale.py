@@ -12,7 +12,6 @@ from typing import Any
 import boto3
 import builders
 from botocore.parsers import create_parser
-from eip_arbiter.arbitrate.announcing import Silent
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
@@ -22,6 +21,7 @@ from eip_arbiter.ports import Association, Surveyed, Tagged
 from eip_arbiter.watch.watching import Watch
 from eip_contract.state_item import to_attribute
 from moto import mock_aws
+from silent import Silent
 
 from bench.decision import _Silent
 

@@ -18,7 +18,7 @@ from core.local import Local, client
 from core.observed import Invocations
 from core.watch.watched import Watched
 from eip_arbiter.assembly import assemble
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_LOOK_CONFIG
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_LOOK_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.ec2_zones import Ec2Zones
@@ -26,6 +26,7 @@ from eip_arbiter.aws.route_clients import MakeEc2
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import read_settings
 from eip_arbiter.widget.board import Board
+from silent import Silent
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import World
@@ -142,10 +143,11 @@ def moving_routes(
         {**shipped, "ROUTES": "yes", **environment},
         dynamodb=local.dynamodb,
         ec2=ec2,
+        events=client(aws, "events", EVENTS_CONFIG),
         telemetry=local.told,
         for_routes=for_routes or make,
     )
-    local.arbiter = replace(arbiter, clock=lambda: local.now_ms)
+    local.arbiter = replace(arbiter, announcer=Silent(), clock=lambda: local.now_ms)
 
 
 @pytest.fixture

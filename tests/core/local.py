@@ -18,9 +18,10 @@ from core.harness import Cluster
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.lookups import Lookups
 from eip_arbiter.assembly import assemble
-from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG
+from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.operate.operations import operate
 from eip_contract.report import NodeReport
+from silent import Silent
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -130,9 +131,15 @@ class Local:
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
         self.calls = Calls(dynamodb, ec2)
         environment = aws.functions.get("Arbitrate").spec.environment
-        assembled = assemble(environment, dynamodb=dynamodb, ec2=ec2, telemetry=self.told)
+        assembled = assemble(
+            environment,
+            dynamodb=dynamodb,
+            ec2=ec2,
+            events=client(aws, "events", EVENTS_CONFIG),
+            telemetry=self.told,
+        )
         self._settled: Settled | None = None
-        self.arbiter: Arbiter = replace(assembled, clock=lambda: self.now_ms)
+        self.arbiter: Arbiter = replace(assembled, announcer=Silent(), clock=lambda: self.now_ms)
 
     def hear(self, report: NodeReport, after_seconds: float = 0.1) -> None:
         """A report comes in, so long after what came before it."""

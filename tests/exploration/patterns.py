@@ -16,6 +16,7 @@ from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, Pacemaker, ResourceState, Suspect
+from silent import Silent
 from simulation.memory_store import MemoryStore
 
 BEGIN_MS = 1_795_352_400_000
@@ -129,6 +130,7 @@ class Play:
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),
             clock=lambda: self.now,
+            announcer=Silent(),
         )
         stopped, started = Said("stopped", within_ms=10_000), Said("started", within_ms=10_000)
         for name, said, awaiting in (

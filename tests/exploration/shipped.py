@@ -18,6 +18,7 @@ from eip_arbiter.decision.snapshot import Address as ShippedAddress
 from eip_arbiter.decision.snapshot import HistoryEntry, Node, Snapshot
 from eip_arbiter.ports import NOTHING_SAID, Association, Committed, PauseSaid
 from eip_contract.report import NodeReport
+from silent import Silent
 
 from exploration import concrete, world
 from exploration.world import Address, Item
@@ -98,6 +99,7 @@ def _run(item: Item, answers: Answers) -> Call:
         telemetry=_Silent(),
         policy=world.POLICY,
         clock=lambda: ports.now_ms,
+        announcer=Silent(),
     )
     try:
         arbiter.on_snapshot(snapshot)

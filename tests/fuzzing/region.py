@@ -26,6 +26,7 @@ from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
+from silent import Silent
 from simulation.memory_store import MemoryStore
 
 ROOT = Path(__file__).parents[2]
@@ -124,6 +125,7 @@ class Region:
             telemetry=self.told,
             policy=builders.POLICY,
             clock=lambda: self.now_ms,
+            announcer=Silent(),
         )
         self._seq = 0
         for cluster_id, instances in OF_CLUSTER.items():

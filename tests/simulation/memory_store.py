@@ -30,7 +30,6 @@ from eip_arbiter.ports import (
     Committed,
     LostRace,
     PauseSaid,
-    Recorded,
     StaleReport,
     Unregistered,
 )
@@ -65,7 +64,7 @@ class MemoryStore:
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
-    ) -> Recorded | StaleReport | Unregistered:
+    ) -> Committed | StaleReport | Unregistered:
         """Keeps a report if it is newer than the node's last one."""
         before = self._clusters.get(report.cluster_id)
         node = before.nodes.get(report.instance_id) if before else None
@@ -75,7 +74,7 @@ class MemoryStore:
         heard = LastReport.of(report, received_at_ms, late_ms)
         if known and not self.is_newer(known, report):
             if self.is_retried and known == heard:
-                return Recorded(before)
+                return Committed(before)
             return StaleReport(known.incarnation, known.seq)
         former = before.former.get(report.instance_id)
         if former and not self.is_newer(former, report):
@@ -84,7 +83,7 @@ class MemoryStore:
         if report.raises_alarm:
             alarm = received_at_ms if node.alarm_since_ms is None else node.alarm_since_ms
         after = replace(node, report=heard, alarm_since_ms=alarm)
-        return Recorded(self._put_node(before, after))
+        return Committed(self._put_node(before, after))
 
     @staticmethod
     def is_newer(known: LastReport | FormerReport, report: NodeReport) -> bool:

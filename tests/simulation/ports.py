@@ -20,7 +20,6 @@ from eip_arbiter.ports import (
     LostRace,
     MoveFailedError,
     PauseSaid,
-    Recorded,
 )
 from eip_contract.report import NodeReport
 from greenlet import getcurrent
@@ -109,7 +108,7 @@ class Ports(_Steps):
         if region.weather.strikes("dynamodb_retried"):
             # The reply is lost, and the client sends it again; others may have written meanwhile.
             self.wait(invocation, region.rng.choice((0.05, region.rng.uniform(0.05, 1.1))))
-            wrote = isinstance(outcome, Committed | Recorded)
+            wrote = isinstance(outcome, Committed)
             with region.store.retried():
                 outcome = act()
             if not wrote:

@@ -23,7 +23,6 @@ from eip_arbiter.ports import (
     Committed,
     LostRace,
     PauseSaid,
-    Recorded,
     StaleReport,
     Unregistered,
 )
@@ -64,7 +63,7 @@ def test_only_a_newer_report_is_taken(
         report(cluster_id, incarnation=incarnation, seq=seq), NOW + 5
     )
     if taken:
-        assert isinstance(outcome, Recorded)
+        assert isinstance(outcome, Committed)
         newest = outcome.snapshot.nodes[builders.N1].report
         assert newest is not None
         assert (newest.incarnation, newest.seq, newest.received_at_ms) == (
@@ -81,7 +80,7 @@ def test_only_a_newer_report_is_taken(
 def test_it_is_kept_how_late_a_report_came(subject: Subject, cluster_id: str, late_ms: int) -> None:
     outcome = subject.store.record_report(report(cluster_id, seq=2), NOW + 5, late_ms)
     read = subject.store.read(cluster_id)
-    assert isinstance(outcome, Recorded)
+    assert isinstance(outcome, Committed)
     assert read is not None
     for snapshot in (outcome.snapshot, read):
         newest = snapshot.nodes[builders.N1].report

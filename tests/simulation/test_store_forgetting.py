@@ -15,7 +15,6 @@ from eip_arbiter.decision.snapshot import (
 from eip_arbiter.ports import (
     Committed,
     LostRace,
-    Recorded,
     StaleReport,
     Unregistered,
 )
@@ -60,7 +59,7 @@ def test_who_comes_back_after_it_was_forgotten_is_not_heard_with_an_older_word(
         outcome = subject.store.record_report(report(cluster_id, seq=late), NOW + 1)
         assert outcome == StaleReport(1, 5)
     newer = subject.store.record_report(report(cluster_id, seq=6), NOW + 1)
-    assert isinstance(newer, Recorded)
+    assert isinstance(newer, Committed)
     again = subject.store.forget(newer.snapshot, (builders.N1,))
     assert isinstance(again, Committed)
     assert again.snapshot.former[builders.N1].seq == 6

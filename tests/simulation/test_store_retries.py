@@ -15,7 +15,6 @@ from eip_arbiter.decision.snapshot import (
 from eip_arbiter.ports import (
     Committed,
     LostRace,
-    Recorded,
     StaleReport,
 )
 
@@ -136,7 +135,7 @@ def test_a_report_that_the_client_sends_twice_is_recorded(
 ) -> None:
     said = report(cluster_id, seq=2)
     outcome = subject.retried(lambda: subject.store.record_report(said, NOW + 5, 7), nothing)
-    assert isinstance(outcome, Recorded)
+    assert isinstance(outcome, Committed)
     assert outcome.snapshot == read(subject, cluster_id)
     doubled = subject.retried(lambda: subject.store.record_report(said, NOW + 6, 8), nothing)
     assert doubled == StaleReport(1, 2), "another delivery is another write"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.decision.policy import LATE_MS
 from eip_arbiter.decision.snapshot import Address, Snapshot
-from eip_arbiter.ports import Recorded
+from eip_arbiter.ports import Committed
 from eip_contract.report import NodeReport
 
 from simulation import bounds, evidence, invariants, operators, routing, strangers, truth, ways
@@ -32,7 +32,7 @@ class ToldByRegion(Watch):
         if self.world.region.is_of_old:
             return
         self.lately.append(report)
-        if isinstance(outcome, Recorded):
+        if isinstance(outcome, Committed):
             self.check(invariants.i8_own_cluster, report)
             # A write may be slow: what counts is when the arbiter got the report in its hands.
             at = received_at_ms / 1000 - EPOCH_SECONDS - self.world.region.clock_error()

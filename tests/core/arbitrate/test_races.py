@@ -14,7 +14,7 @@ from core.observed import rules
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision.snapshot import Phase, Snapshot
 from eip_arbiter.operate.operations import operate
-from eip_arbiter.ports import Recorded
+from eip_arbiter.ports import Committed
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
@@ -64,7 +64,7 @@ def assert_one_grant(cluster: Cluster, told: list[Told], since: float) -> None:
 
 def recorded(local: Local, report: Any) -> Snapshot:
     outcome = local.arbiter.store.record_report(report, local.now_ms)
-    assert isinstance(outcome, Recorded)
+    assert isinstance(outcome, Committed)
     return outcome.snapshot
 
 

@@ -6,7 +6,6 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from eip_arbiter.arbitrate.announcing import Silent
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.aws.ec2 import ec2_of
@@ -28,10 +27,10 @@ def assemble(
     dynamodb: DynamoDBClient,
     ec2: EC2Client,
     telemetry: Telemetry,
-    events: EventBridgeClient | None = None,
+    events: EventBridgeClient,
     for_routes: MakeEc2 | None = None,
 ) -> Arbiter:
-    """The arbiter that a function's environment describes; without `events` it announces nothing.
+    """The arbiter that a function's environment describes.
 
     `for_routes` as in `ec2_of`.
 
@@ -47,9 +46,7 @@ def assemble(
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,
-        announcer=EventBridgeAnnouncer(events, settings.bus_name, telemetry)
-        if events
-        else Silent(),
+        announcer=EventBridgeAnnouncer(events, settings.bus_name, telemetry),
     )
 
 

@@ -19,13 +19,6 @@ from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 
 
 @dataclass(frozen=True, slots=True)
-class Recorded:
-    """The report is in the state; `snapshot` is the state right after."""
-
-    snapshot: Snapshot
-
-
-@dataclass(frozen=True, slots=True)
 class StaleReport:
     """A report at least as new is known already: this one is old, doubled or replayed."""
 
@@ -81,7 +74,7 @@ class Store(Protocol):
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
-    ) -> Recorded | StaleReport | Unregistered:
+    ) -> Committed | StaleReport | Unregistered:
         """Keeps a report if it is newer than the node's last one, and how late it came."""
         ...
 

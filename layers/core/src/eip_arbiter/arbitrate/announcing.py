@@ -64,17 +64,6 @@ class Announcer(Protocol):
         ...
 
 
-class Silent:
-    """An announcer that tells nobody, for an arbiter that has no bus."""
-
-    def announce(self, announcement: Announcement) -> bool:  # noqa: ARG002
-        """Does nothing."""
-        return True
-
-    def send(self) -> None:
-        """Does nothing."""
-
-
 def address_moved(
     snapshot: Snapshot, address: Address, came_from: str | None, sentence: str
 ) -> Announcement:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from eip_contract.report import NodeReport, ReportRejected
 
 from eip_arbiter.arbitrate import announcing, narrating
-from eip_arbiter.arbitrate.announcing import Announcer, Silent
+from eip_arbiter.arbitrate.announcing import Announcer
 from eip_arbiter.arbitrate.lookups import Lookups, NotTaggedError
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.arbitrate.registering import Registry
@@ -31,7 +31,6 @@ from eip_arbiter.ports import (
     Inventory,
     LostRace,
     MoveFailedError,
-    Recorded,
     StaleReport,
     Store,
     StoreUnansweredError,
@@ -57,7 +56,7 @@ class Arbiter:
     telemetry: Telemetry
     policy: Policy
     clock: Callable[[], int]
-    announcer: Announcer = field(default_factory=Silent)
+    announcer: Announcer
     lookups: Lookups = field(default_factory=Lookups)
     ends_at_ms: int | None = None
     """When Lambda ends this invocation, where that is known."""
@@ -171,7 +170,9 @@ class Arbiter:
                 instance=report.instance_id,
             )
 
-    def _record(self, report: NodeReport, said_at_ms: int) -> Recorded | StaleReport | Unregistered:
+    def _record(
+        self, report: NodeReport, said_at_ms: int
+    ) -> Committed | StaleReport | Unregistered:
         now = self.clock()
         return self.store.record_report(report, now, max(now - said_at_ms, 0))
 

@@ -32,7 +32,6 @@ from eip_arbiter.ports import (
     Committed,
     LostRace,
     PauseSaid,
-    Recorded,
     StaleReport,
     Unregistered,
 )
@@ -54,7 +53,7 @@ class DynamoDbStore(StateTable):
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
-    ) -> Recorded | StaleReport | Unregistered:
+    ) -> Committed | StaleReport | Unregistered:
         """One UpdateItem: the whole cost of a calm heartbeat."""
         record = shape.from_report(LastReport.of(report, received_at_ms, late_ms))
         values: dict[str, Any] = {":r": record, ":inc": report.incarnation, ":seq": report.seq}
@@ -72,7 +71,7 @@ class DynamoDbStore(StateTable):
             is_done=lambda item: item.get(key.REPORTS, {}).get(report.instance_id) == record,
         )
         if isinstance(item, Written):
-            return Recorded(shape.to_snapshot(report.cluster_id, item.item))
+            return Committed(shape.to_snapshot(report.cluster_id, item.item))
         known = item.item.get(key.REPORTS, {}).get(report.instance_id)
         known = known or item.item.get(key.FORMER, {}).get(report.instance_id)
         if report.instance_id not in item.item.get(key.MEMBERS, {}) or known is None:

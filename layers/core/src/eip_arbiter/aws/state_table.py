@@ -19,7 +19,6 @@ from eip_arbiter.ports import StoreUnansweredError
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-CONDITION_FAILED = "ConditionalCheckFailedException"
 Item = Mapping[str, Any]
 """A plain item, without DynamoDB's types."""
 
@@ -111,13 +110,11 @@ class StateTable:
                 ReturnValues="ALL_NEW",
                 ReturnValuesOnConditionCheckFailure="ALL_OLD",
             )
-        except ClientError as error:
-            if error.response["Error"]["Code"] != CONDITION_FAILED:
-                raise _unanswered(error) from error
+        except self._client.exceptions.ConditionalCheckFailedException as error:
             item = plain(cast("dict[str, Any]", error.response).get("Item", {}))
             retried = error.response["ResponseMetadata"].get("RetryAttempts", 0) > 0
             return Written(item) if retried and item and is_done(item) else Refused(item, retried)
-        except BotoCoreError as error:
+        except (ClientError, BotoCoreError) as error:
             raise _unanswered(error) from error
         return Written(plain(answer["Attributes"]))
 

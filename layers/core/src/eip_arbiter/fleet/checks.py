@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_arbiter.decision import readiness
+from eip_arbiter.decision import claims, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
@@ -25,7 +25,7 @@ class Check:
 
 def troubles(snapshot: Snapshot, policy: Policy, now_ms: int) -> list[str]:
     """What is wrong by the state alone, the worst first: the service, a split-brain, the nodes."""
-    return [*of_service(snapshot, policy, now_ms), *of_nodes(snapshot, policy, now_ms)]
+    return [*of_service(snapshot, policy, now_ms), *of_nodes(snapshot, now_ms)]
 
 
 def of_service(snapshot: Snapshot, policy: Policy, now_ms: int) -> list[str]:
@@ -39,9 +39,9 @@ def of_service(snapshot: Snapshot, policy: Policy, now_ms: int) -> list[str]:
     return [check.sentence for check in found if not check.ok]
 
 
-def of_nodes(snapshot: Snapshot, policy: Policy, now_ms: int) -> list[str]:
+def of_nodes(snapshot: Snapshot, now_ms: int) -> list[str]:
     """What is wrong with the nodes, which may harm nobody yet."""
-    found = (of_node(snapshot, node, policy, now_ms) for node in snapshot.nodes.values())
+    found = (of_node(node, now_ms) for node in snapshot.nodes.values())
     return [check.sentence for check in found if not check.ok]
 
 
@@ -54,16 +54,14 @@ def of_copies(case: Case) -> list[Check]:
     return [Check("copies", ok=False, sentence=sentence)]
 
 
-def of_node(snapshot: Snapshot, node: Node, policy: Policy, now_ms: int) -> Check:
+def of_node(node: Node, now_ms: int) -> Check:
     """Whether the node speaks, and sees what it has to."""
     report = node.report
     if report is None:
         return Check("node", ok=False, sentence=f"{node.name} has never reported: is its agent up?")
     reported = ago(now_ms - report.said_at_ms)
-    any_address = next(iter(snapshot.addresses.values()), Address("", "", ""))
-    fresh = Case(snapshot, any_address, policy, now_ms).is_fresh(node)
     wrong = []
-    if not fresh:
+    if not claims.is_fresh(node, now_ms):
         wrong.append(
             f"has not reported lately, {reported} at the last: "
             "is its agent up, and can it reach AWS?"

@@ -50,7 +50,7 @@ def assess(snapshot: Snapshot, seen: Seen, policy: Policy, now_ms: int) -> Clust
     ]
     addresses = tuple(told(case, seen.ec2.get(case.address.resource)) for case in cases)
     is_paused = now_ms < snapshot.paused_until_ms
-    service, nodes = (of(snapshot, policy, now_ms) for of in (of_service, of_nodes))
+    service, nodes = of_service(snapshot, policy, now_ms), of_nodes(snapshot, now_ms)
     unready = list[str]()
     for case, address in zip(cases, addresses, strict=True):
         told_else = _told_else(case)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from eip_contract.report import ReportRejected
 
@@ -28,6 +29,7 @@ from eip_arbiter.operate.pausing import paused
 from eip_arbiter.ports import Association, MoveFailedError, Surveyed, Tagged
 from eip_arbiter.watch.drifting import drift, elsewhere
 
+T = TypeVar("T")
 ASKING_MS = 4_000
 """No call to EC2 begins later than this after the request came: with the longest one the answer is
 still there before the function's time is over."""
@@ -47,11 +49,7 @@ class Asking:
 
     def tagged(self, snapshot: Snapshot) -> Tagged:
         """The cluster's addresses by their tags, and where EC2 has them."""
-        try:
-            found = self.looks.surveyed() if self._may_ask() else Surveyed()
-        except MoveFailedError as error:
-            self.trouble = f"EC2 does not answer: {error.code}"
-            return Tagged()
+        found = self._ask(self.looks.surveyed) or Surveyed()
         for address in snapshot.addresses.values():
             if address.kind in found.untold:
                 self.trouble = (
@@ -62,26 +60,21 @@ class Asking:
     def refusal(self, address: Address, node: Node) -> str | None:
         """Why EC2 would refuse to associate the address with the node."""
         private_ip = node.private_ip(address.private_ip_index)
-        try:
-            if self._may_ask():
-                return self.looks.dry_run(address.allocation_id, node.interface_id, private_ip)
-        except MoveFailedError as error:
-            self.trouble = f"EC2 does not answer: {error.code}"
-        return None
+        return self._ask(self.looks.dry_run, address.allocation_id, node.interface_id, private_ip)
 
     def reached(self, cluster_id: str) -> list[Check]:
         """Who reaches the cluster's addresses, where routes decide it."""
-        try:
-            found = self.looks.reached(cluster_id) if self._may_ask() else {}
-        except MoveFailedError as error:
-            self.trouble = f"EC2 does not answer: {error.code}"
-            return []
+        found = self._ask(self.looks.reached, cluster_id) or {}
         return [Check("routes", fine, sentence) for sentence, fine in found.items()]
 
-    def _may_ask(self) -> bool:
+    def _ask(self, question: Callable[..., T], *about: str) -> T | None:
         if self.trouble is None and self.clock() > self.until_ms:
             self.trouble = "EC2 answers so slowly that not everything could be asked"
-        return self.trouble is None
+        try:
+            return None if self.trouble else question(*about)
+        except MoveFailedError as error:
+            self.trouble = f"EC2 does not answer: {error.code}"
+            return None
 
 
 def checks(snapshot: Snapshot, policy: Policy, now_ms: int, asking: Asking) -> list[Check]:
@@ -96,9 +89,7 @@ def checks(snapshot: Snapshot, policy: Policy, now_ms: int, asking: Asking) -> l
             else f"{snapshot.cluster_id} is not paused",
         )
     ]
-    of_nodes = {
-        n.instance_id: of_node(snapshot, n, policy, now_ms) for n in snapshot.nodes.values()
-    }
+    of_nodes = {n.instance_id: of_node(n, now_ms) for n in snapshot.nodes.values()}
     found += of_nodes.values()
     tagged = asking.tagged(snapshot)
     if asking.trouble is None:

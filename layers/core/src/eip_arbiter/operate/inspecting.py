@@ -17,7 +17,6 @@ from eip_arbiter.decision import decide, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.checks import Check
 from eip_arbiter.fleet.survey import FleetReader
 from eip_arbiter.looks import Preflight
 from eip_arbiter.operate.by_hand import break_glass
@@ -165,7 +164,7 @@ class Inspection:
         return {
             "outcome": "problems" if problems else "ok",
             "cluster": snapshot.cluster_id,
-            "checks": [_shown(check) for check in found],
+            "checks": [{"check": c.name, "ok": c.ok, "sentence": c.sentence} for c in found],
             "sentence": "; ".join(problems)
             or f"{snapshot.cluster_id} is well: all {len(found)} checks hold",
         }
@@ -176,10 +175,6 @@ def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: Snapshot) -> list[Hi
     known = {line.version for line in told}
     waiting = [line for line in snapshot.waiting if line.version not in known]
     return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
-
-
-def _shown(check: Check) -> dict[str, Any]:
-    return {"check": check.name, "ok": check.ok, "sentence": check.sentence}
 
 
 def _started(case: Case, said: Mapping[str, str]) -> str:

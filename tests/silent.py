@@ -1,0 +1,14 @@
+"""For tests that do not listen to the bus."""
+
+from eip_arbiter.arbitrate.announcing import Announcement
+
+
+class Silent:
+    """An announcer that tells nobody, for an arbiter that has no bus."""
+
+    def announce(self, announcement: Announcement) -> bool:  # noqa: ARG002
+        """Does nothing."""
+        return True
+
+    def send(self) -> None:
+        """Does nothing."""
