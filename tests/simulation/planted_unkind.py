@@ -23,8 +23,8 @@ from eip_arbiter.decision import claims, orders, rules
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Grant, Note
 from eip_arbiter.decision.snapshot import Snapshot
-from eip_arbiter.operate import operations, requests
 from eip_arbiter.operate import orders as verbs
+from eip_arbiter.operate import pausing, requests
 from eip_arbiter.operate.requests import RefusedError
 from eip_contract.answer import SPLIT, Answer
 
@@ -167,7 +167,7 @@ def later_pause_replaces_a_longer_one() -> list[Patch]:
     def known(store: Any, fields: Any) -> Snapshot:
         return dataclasses.replace(original(store, fields), paused_until_ms=0)
 
-    return [(operations, "known_cluster", known)]
+    return [(pausing, "known_cluster", known)]
 
 
 @mutant
