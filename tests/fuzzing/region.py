@@ -17,15 +17,16 @@ from core.local import Told
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
 from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.survey import Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.ports import Association, HistoryLine, Surveyed, Tagged
+from eip_arbiter.ports import Association, Surveyed, Tagged
 from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
+from silent import Silent
 from simulation.memory_store import MemoryStore
 
 ROOT = Path(__file__).parents[2]
@@ -88,27 +89,6 @@ class FakeEc2:
                 return cluster_id, Node(instance_id, f"eni-{instance_id}", ("10.0.0.10",))
         return None
 
-    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
-        return (HistoryLine(builders.NOW, "eip", 1, "grant", "R050", "a sentence"),)[:limit]
-
-    def clusters(self) -> frozenset[str]:
-        return frozenset(OF_CLUSTER)
-
-    def keep_clusters(self, _cluster_ids: frozenset[str]) -> None:
-        raise AssertionError("an operator's question keeps nothing")
-
-    def keep_seen(self, _cluster_id: str, _seen: Seen) -> None:
-        raise AssertionError("an operator's question keeps nothing")
-
-    def seen(self, _cluster_id: str) -> Seen:
-        return Seen()
-
-    def outside(self) -> dict[str, Outside]:
-        return {}
-
-    def calls(self, _allocation_id: str) -> int:
-        return 1
-
     def instances(self) -> dict[str, tuple[str, Node]]:
         return {}
 
@@ -145,6 +125,7 @@ class Region:
             telemetry=self.told,
             policy=builders.POLICY,
             clock=lambda: self.now_ms,
+            announcer=Silent(),
         )
         self._seq = 0
         for cluster_id, instances in OF_CLUSTER.items():
@@ -175,14 +156,23 @@ class Region:
         """As an operator would invoke it."""
         HANDLERS["operate"].arbiter = self.arbiter
         HANDLERS["operate"].telemetry = SimpleNamespace(refused=lambda _why: None)
-        HANDLERS["operate"].inspection = Inspection(
-            self.arbiter, history=self.ec2, memory=self.ec2, fleet=self, looks=self.ec2
-        )
+        HANDLERS["operate"].inspection = Inspection(self.arbiter, reader=self, looks=self.ec2)
         return HANDLERS["operate"].lambda_handler(payload, CONTEXT)
 
     def clusters(self) -> frozenset[str]:
         """As the verb `list` asks for them."""
-        return self.ec2.clusters()
+        return frozenset(OF_CLUSTER)
+
+    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "R050: a sentence", ""),)[
+            :limit
+        ]
+
+    def seen(self, _cluster_id: str) -> Seen:
+        return Seen()
+
+    def outside(self) -> dict[str, Outside]:
+        return {}
 
     def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
         """Their states, for the same."""

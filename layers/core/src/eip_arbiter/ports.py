@@ -19,13 +19,6 @@ from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 
 
 @dataclass(frozen=True, slots=True)
-class Recorded:
-    """The report is in the state; `snapshot` is the state right after."""
-
-    snapshot: Snapshot
-
-
-@dataclass(frozen=True, slots=True)
 class StaleReport:
     """A report at least as new is known already: this one is old, doubled or replayed."""
 
@@ -81,7 +74,7 @@ class Store(Protocol):
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
-    ) -> Recorded | StaleReport | Unregistered:
+    ) -> Committed | StaleReport | Unregistered:
         """Keeps a report if it is newer than the node's last one, and how late it came."""
         ...
 
@@ -257,32 +250,6 @@ def _recorded(snapshot: Snapshot, address: Address) -> Association | None:
     lacks = node.lacks(address.private_ip_index)
     private_ip = "" if lacks else node.private_ip(address.private_ip_index)
     return Association(address.association_id, address.interface_id, private_ip)
-
-
-@dataclass(frozen=True, slots=True)
-class HistoryLine:
-    """One line of a cluster's history; `kind` is grant or note.
-
-    `version` is the state's after the step.
-    `evidence`: the reports that were known then, by instance id, as JSON.
-    """
-
-    at_ms: int
-    resource: str
-    term: int
-    kind: str
-    rule: str
-    sentence: str
-    version: int = 0
-    evidence: str = ""
-
-
-class History(Protocol):
-    """The history as a reader needs it; the arbiter's store writes it."""
-
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryLine, ...]:
-        """So many lines at the most, the newest first."""
-        ...
 
 
 class Telemetry(Protocol):

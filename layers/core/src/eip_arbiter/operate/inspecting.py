@@ -16,16 +16,15 @@ from eip_arbiter.arbitrate.narrating import moment
 from eip_arbiter.decision import decide, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
-from eip_arbiter.fleet.checks import Check
+from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.survey import FleetReader
-from eip_arbiter.looks import Preflight, WatchReader
+from eip_arbiter.looks import Preflight
 from eip_arbiter.operate.by_hand import break_glass
 from eip_arbiter.operate.checkup import ASKING_MS, Asking, checks
 from eip_arbiter.operate.listing import list_clusters
 from eip_arbiter.operate.operations import status
 from eip_arbiter.operate.requests import RefusedError, Request, known_cluster, known_node
-from eip_arbiter.ports import History, HistoryLine, StoreUnansweredError
+from eip_arbiter.ports import StoreUnansweredError
 
 USUAL_LINES, MOST_LINES = 20, 100
 
@@ -35,17 +34,15 @@ class Inspection:
     """What the verbs read from."""
 
     arbiter: Arbiter
-    history: History
-    memory: WatchReader
-    fleet: FleetReader
+    reader: FleetReader
     looks: Preflight
     region: str = ""
 
     def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:
         """The verbs by their names; each raises `RefusedError` for what it cannot answer."""
         return {
-            "list": lambda payload: list_clusters(self.arbiter, self.fleet, payload),
-            "status": lambda payload: status(self.arbiter, payload, self.memory),
+            "list": lambda payload: list_clusters(self.arbiter, self.reader, payload),
+            "status": lambda payload: status(self.arbiter, payload, self.reader),
             "history": self.tell_history,
             "plan": self.plan,
             "doctor": self.doctor,
@@ -55,18 +52,16 @@ class Inspection:
     def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """The last moves, refusals and orders of a cluster, newest first."""
         fields = Request("history", payload)
-        cluster = fields.name("cluster", "the cluster")
         limit = fields.whole("limit", 1, MOST_LINES, USUAL_LINES)
-        fields.complete()
         # The state first: a line that waits there now may be in the history by then, not neither.
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         try:
-            lines = _with_waiting(self.history.newest(cluster, limit), snapshot)[:limit]
+            lines = _with_waiting(self.reader.newest(snapshot.cluster_id, limit), snapshot)[:limit]
         except StoreUnansweredError as error:
             raise RefusedError(f"the history cannot be read: {error}") from error
         return {
             "outcome": "ok",
-            "cluster": cluster,
+            "cluster": snapshot.cluster_id,
             "lines": [
                 {
                     "at": moment(line.at_ms),
@@ -74,25 +69,23 @@ class Inspection:
                     "term": line.term,
                     "kind": line.kind,
                     "rule": line.rule,
-                    "sentence": line.sentence,
+                    "sentence": line.text,
                 }
                 for line in lines
             ],
-            "sentence": f"the newest line of {cluster} is of {moment(lines[0].at_ms)}: "
-            f"{lines[0].sentence}"
+            "sentence": f"the newest line of {snapshot.cluster_id} is of {moment(lines[0].at_ms)}: "
+            f"{lines[0].text}"
             if lines
-            else f"nothing is told of {cluster} yet",
+            else f"nothing is told of {snapshot.cluster_id} yet",
         }
 
     def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """What would become of each address if this node failed now, and why not."""
         fields = Request("plan", payload)
-        cluster = fields.name("cluster", "the cluster")
         name = fields.name("node", "the node that would fail")
-        fields.complete()
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         node = known_node(snapshot, name)
-        seen = self.memory.seen(cluster)
+        seen = self.reader.seen(snapshot.cluster_id)
         now = self.arbiter.clock()
         addresses = []
         for address in snapshot.addresses.values():
@@ -103,7 +96,7 @@ class Inspection:
             addresses.append(planned)
         return {
             "outcome": "ok",
-            "cluster": cluster,
+            "cluster": snapshot.cluster_id,
             "node": node.name,
             "addresses": addresses,
             "sentence": "; ".join(f"{planned['sentence']}" for planned in addresses),
@@ -163,35 +156,25 @@ class Inspection:
     def doctor(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """Every check of the control plane's side, in words."""
         fields = Request("doctor", payload)
-        cluster = fields.name("cluster", "the cluster")
-        fields.complete()
         policy, clock = self.arbiter.policy, self.arbiter.clock
         asking = Asking(self.looks, clock, clock() + ASKING_MS)
-        snapshot = known_cluster(self.arbiter.store, cluster)
+        snapshot = known_cluster(self.arbiter.store, fields)
         found = checks(snapshot, policy, clock(), asking)
         problems = dict.fromkeys(check.sentence for check in found if not check.ok)
         return {
             "outcome": "problems" if problems else "ok",
-            "cluster": cluster,
-            "checks": [_shown(check) for check in found],
-            "sentence": "; ".join(problems) or f"{cluster} is well: all {len(found)} checks hold",
+            "cluster": snapshot.cluster_id,
+            "checks": [{"check": c.name, "ok": c.ok, "sentence": c.sentence} for c in found],
+            "sentence": "; ".join(problems)
+            or f"{snapshot.cluster_id} is well: all {len(found)} checks hold",
         }
 
 
-def _with_waiting(told: tuple[HistoryLine, ...], snapshot: Snapshot) -> list[HistoryLine]:
+def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: Snapshot) -> list[HistoryEntry]:
     """The history, newest first, with the lines that wait in the state to get there."""
     known = {line.version for line in told}
-    waiting = []
-    for entry in snapshot.waiting:
-        if entry.version not in known:
-            rule, _, sentence = entry.sentence.partition(": ")
-            of = entry.at_ms, entry.resource, entry.term, entry.kind
-            waiting.append(HistoryLine(*of, rule, sentence, entry.version))
+    waiting = [line for line in snapshot.waiting if line.version not in known]
     return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
-
-
-def _shown(check: Check) -> dict[str, Any]:
-    return {"check": check.name, "ok": check.ok, "sentence": check.sentence}
 
 
 def _started(case: Case, said: Mapping[str, str]) -> str:
