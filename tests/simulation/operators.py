@@ -65,6 +65,8 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
     has_failed = not node.could_run(resource) and not any(map(node.owes, group))
     could = not has_failed and all(standing_by.could_serve(watch, node, r) for r in group)
     weather = ", while AWS had faults" if watch.world.weather.struck_at > given_at else ""
+    if watch.world.weather.outage_at > given_at:
+        weather = ", while EC2, Lambda or DynamoDB was down"
     # The move itself may cut the target's way to AWS.
     has_it = not truth.is_elsewhere(watch, cluster, group[0], [node]) and node.powered
     if all(

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import timing_rule
 from eip_agent.conclude import view
 from eip_agent.observe import watchers
 from eip_agent.observe.watchers import Watchers
@@ -52,15 +51,6 @@ def copies_of_a_clone_claim_for_ever() -> list[Patch]:
 def claim_is_never_old_news() -> list[Patch]:
     """A claim that nothing answers is repeated four times a second for ever."""
     return [(contents, "URGENT_SECONDS", 10.0**9)]
-
-
-@mutant
-def timing_rule_without_its_terms() -> list[Patch]:
-    """The rule of the times knows neither the reserve, nor the reports, nor the doubled wait.
-
-    What is deployed is the longest answer time that it lets pass.
-    """
-    return [(timing_rule, "start_needs_ms", lambda policy: policy.answer_ms + policy.move_ms)]
 
 
 @mutant

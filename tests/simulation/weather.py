@@ -39,6 +39,8 @@ class Weather:
     now: Callable[[], float] = lambda: 0.0
     struck_at: float = 0.0
     front_at: float = 0.0
+    outage_at: float = 0.0
+    """When a call last met a service that takes no call at all, and that each move needs."""
     _fronts: defaultdict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
     _level: dict[str, float] = field(default_factory=dict)
 
@@ -76,4 +78,6 @@ class Weather:
             return False
         self.happened[kind] += 1
         self.struck_at = self.now()
+        if level >= 1.0 and kind in ("ec2_error", "function_error", "dynamodb_error"):
+            self.outage_at = self.now()
         return True
