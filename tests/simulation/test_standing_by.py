@@ -238,3 +238,13 @@ def test_a_tag_that_was_just_removed_keeps_no_node_from_serving(seed: int) -> No
     instances[other.instance_id] = plain
     stage.standby()
     assert stage.unserved(30) <= 10
+
+
+def test_a_pause_between_two_grants_does_not_part_a_group(seed: int) -> None:
+    stage = Stage(seed, group=True)
+    term, loop = stage.term, stage.world.loop
+    stage.cluster.pacemaker.stop(stage.active.peer)
+    while stage.term == term and loop.now < 80:
+        loop.run_until(loop.now + 0.01)
+    stage.world.operator_pause(stage.cluster)
+    assert stage.unserved(30) <= 15

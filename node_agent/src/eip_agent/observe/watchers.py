@@ -90,8 +90,9 @@ class Watchers:
                 kept, state = before.pacemaker, seen.state
                 if not before.corosync_gone:
                     state = "unknown"
+                # The arbiter knows a group only from its holder, so that is kept as well.
                 seen = dataclasses.replace(
-                    seen, state=state, node_ids=kept.node_ids, left=kept.left
+                    seen, state=state, node_ids=kept.node_ids, left=kept.left, tops=kept.tops
                 )
                 self._board.know(pacemaker=seen, quorum_mode=mode)
         s = self._board.sight()
