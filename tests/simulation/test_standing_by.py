@@ -248,3 +248,15 @@ def test_a_pause_between_two_grants_does_not_part_a_group(seed: int) -> None:
         loop.run_until(loop.now + 0.01)
     stage.world.operator_pause(stage.cluster)
     assert stage.unserved(30) <= 15
+
+
+def test_an_order_in_a_pause_takes_the_group_from_a_holder_without_pacemaker(seed: int) -> None:
+    stage = Stage(seed, group=True)
+    stage.world.operator_pause(stage.cluster)
+    stage.unserved(1)
+    stage.cluster.pacemaker.stop(stage.active.peer)
+    stage.unserved(10)
+    stage.active.restart_agent(cleanly=True)
+    stage.unserved(10)
+    stage.world.operator_failover(stage.cluster, stage.others[0], force=True)
+    assert stage.unserved(30) <= 15

@@ -76,15 +76,19 @@ class Case:
         """The address and the others of its Pacemaker group.
 
         The holder says what the group is: a claimant could name one to take another's address.
+        But one whose Pacemaker is offline may not know, and has let go of all of them anyway.
         """
-        states = self.holder.report.resources if self.holder and self.holder.report else {}
-        own = states.get(self.address.resource)
-        if own is None or not own.group:
-            return (self.address,)
+        report = self.holder.report if self.holder else None
+        reports = [report]
+        if report and report.pacemaker_state == "offline":
+            reports += [node.report for node in self.snapshot.nodes.values()]
         addresses = self.snapshot.addresses
-        return tuple(
-            addresses[r] for r in states if r in addresses and states[r].group == own.group
-        )
+        for states in (each.resources for each in reports if each):
+            own = states.get(self.address.resource)
+            if own and own.group:
+                members = (r for r in states if states[r].group == own.group)
+                return tuple(addresses[r] for r in members if r in addresses)
+        return (self.address,)
 
     def of(self, address: Address) -> Case:
         """The same instant for another address."""
