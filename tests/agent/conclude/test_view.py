@@ -315,3 +315,17 @@ def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
     """Pacemaker may have started it since, and `stopped` would give its address away."""
     assert resource_state(sight(), "eip") == "stopped"
     assert resource_state(sight(pacemaker_trouble="crm_mon hangs"), "eip") == "unknown"
+
+
+def test_an_address_whose_service_has_failed_behind_a_cut_is_given_up_once() -> None:
+    view = with_view(tops={"eip": "web"}, broken=frozenset({"web"}), lost=frozenset({"n2"}))
+    down = sight(pacemaker=view, words={"eip": Word("started", 10.0)}, whole_at={"eip": 20.0})
+    assert resource_state(down, "eip") == "failed"
+    less: list[dict[str, Any]] = [
+        {"whole_at": {"eip": 5.0}},  # it has not served since it came
+        {"pacemaker": dataclasses.replace(view, under_way=True)},
+        {"pacemaker": dataclasses.replace(view, lost=frozenset())},
+        {"pacemaker_trouble": "no answer"},
+    ]
+    for changes in less:
+        assert resource_state(dataclasses.replace(down, **changes), "eip") == "started"

@@ -55,8 +55,21 @@ def resource_state(s: Sight, resource: str) -> str:
     # A failure that was seen before the service started here last is over.
     if word is None or (role == "failed" and s.pacemaker_at > word.at):
         return role
+    if _is_stranded(s, resource, word.at):
+        return "failed"
     since = max(word.at, s.contradicted_since.get(resource, s.pacemaker_at))
     return "stopped" if s.pacemaker_at - since > SETTLING_SECONDS else "started"
+
+
+def _is_stranded(s: Sight, resource: str, started_at: float) -> bool:
+    """Whether the service behind an address has failed, and Pacemaker sees no node to move it to.
+
+    In a split-brain the other side may then have it. Only a group that has run as a whole counts,
+    or one that fails everywhere would send the address back and forth.
+    """
+    is_down = s.pacemaker.tops.get(resource) in s.pacemaker.broken and not s.pacemaker.under_way
+    has_served = s.whole_at.get(resource, started_at) > started_at
+    return is_down and has_served and bool(lost_peers(s)) and not s.pacemaker_trouble
 
 
 def holder_runs_it(s: Sight, resource: str, address: AddressStatus) -> bool:

@@ -172,8 +172,15 @@ def _with_resources(
         if (name := top.get("id", "")) in tops.values()
         and state_on(node_name, ways_in(top, name), root) != "started"
     )
+    broken = frozenset(
+        top.get("id", "")
+        for top in root.iterfind("resources/group")
+        for member in view.failed_here.intersection(map(base_name, top)).difference(roles)
+        if state_on(node_name, ways_in(top, member), root) == "stopped"
+    )
     return dataclasses.replace(
         view,
+        broken=broken & unfinished,
         unfinished=unfinished,
         roles=roles,
         running_on=running_on,

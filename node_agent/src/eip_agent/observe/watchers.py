@@ -139,7 +139,13 @@ class Watchers:
             for name, since in incomplete_since.items()
             if began - since > SETTLING_SECONDS
         }
+        whole = {
+            name: began
+            for name, top in seen.tops.items()
+            if seen.roles.get(name) == "started" and top not in seen.unfinished
+        }
         return {
+            "whole_at": {**before.whole_at, **whole},
             # What Pacemaker has yet to look at is as it was.
             "last_roles": {
                 name: before.last_roles.get(name, role) if role == "unknown" else role

@@ -29,7 +29,8 @@ class PacemakerView:
     `incomplete` names those of which a part runs here and no other part starts, and what such a
     resource is once it has stayed so: `started` or `stopped`. Until then it is `starting`.
     `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
-    `unfinished`: the groups among `tops` that do not run here as a whole.
+    `unfinished`: the groups among `tops` that do not run here as a whole; `broken`: those of
+    them in which a member that is not watched has failed here, and is stopped.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     """
 
@@ -51,6 +52,7 @@ class PacemakerView:
     incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
     under_way: bool = False
     unfinished: frozenset[str] = frozenset()
+    broken: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
@@ -124,6 +126,7 @@ class Sight:
     nothing or takes long. `last_roles` are
     those of the last settled view, `contradicted_since` tells since when Pacemaker has shown a
     resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
+    `whole_at`: when a resource was last seen running here with all of its group.
     `owed` are resources with a refused start that Pacemaker is yet to forget.
     `advanced_at` tells for each instance when its last report was seen to advance.
     `unregistered_since`: since when the state, as far as it could be
@@ -148,6 +151,7 @@ class Sight:
     last_roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    whole_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     words: Mapping[str, Word] = dataclasses.field(default_factory=dict)
     status: ClusterStatus | None = None
     status_at: float = NEVER
