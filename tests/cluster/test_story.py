@@ -7,6 +7,7 @@ user, the classic two-node set-up. A scene that ends wrong says everything that 
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -87,8 +88,14 @@ def test_the_refused_node_takes_over_only_when_the_holder_gives_up_for_good(scen
     restart = f"{RESOURCE_AGENT_PATH} stop && {RESOURCE_AGENT_PATH} start"
     cluster.run(active, ["sh", "-c", restart], env={"OCF_RESOURCE_INSTANCE": "eip"})
     assert (site.running_on(), site.aws.journal.moves(since=began)) == ([active], [])
+    asked = time.monotonic()
     cluster.stop(active)
+    stopped = time.monotonic()
     scenes.await_takeover(outcome, standby)
+    served = time.monotonic()
+    print(f"stopped after {stopped - asked:.1f} s, served after {served - asked:.1f} s")  # noqa: T201
+    # From its end: how long Pacemaker takes to stop depends on how busy the machine is.
+    scenes.expect(outcome, served - stopped < 10, f"{standby} serves within 10 s")
     cluster.heal()
     cluster.start(active)
     scenes.whole(outcome, standby)
