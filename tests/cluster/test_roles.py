@@ -12,6 +12,7 @@ import pytest
 
 from lab.cluster.real import RealCluster
 from lab.real_site import ALERT_AGENT, MARK, Place, install_agents, real_cluster
+from lab.rounds.pacemaker_log import PacemakerLogs
 from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, status_of
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
@@ -143,6 +144,9 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     pair = place.cluster.pcs("n1", "constraint", "colocation", "config", "--full")
     place.cluster.pcs("n1", "constraint", "delete", pair.rpartition("id:")[2].strip(" ()\n"))
     order = {"verb": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
+    log = place.cluster.node(holder).disk / "var/log/pacemaker/pacemaker.log"
+    operations = PacemakerLogs({holder: log})
+    operations.news("db")
     # Refused until the target has told that Pacemaker would promote it without that constraint.
     place.cluster.wait_until(
         lambda: place.aws.invoke("Operate", order).result["outcome"] in ("accepted", "moved"),
@@ -159,6 +163,7 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     view = place.cluster.view(peer)
     copies = [r.running_on for r in view.resources if r.id == "db"] if view else []
     assert sorted(copies) == [("n1",), ("n2",)], "the unpromoted copy runs on"
+    assert {each.action for each in operations.news("db")} - {"monitor"} == {"demote"}
     place.cluster.pcs("n1", "constraint", "colocation", "add", *PAIR)
 
 

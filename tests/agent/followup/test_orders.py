@@ -76,6 +76,16 @@ def test_the_lease_is_renewed_for_as_long_as_a_database_stops() -> None:
     assert progress.startswith("moving")
 
 
+def test_a_promoted_copy_is_banned_only_if_a_preference_moves_nothing() -> None:
+    idle = dataclasses.replace(THERE, promotable=frozenset({"web"}))
+    busy, prefer = dataclasses.replace(idle, under_way=True), MOVE.removesuffix(" --force")
+    assert followed(*(ordered(now, pacemaker=busy) for now in range(10)))[0] == 4 * [prefer]
+    in_vain = [*(ordered(now, pacemaker=idle) for now in range(7)), ordered(9, pacemaker=busy)]
+    ban = "--ban --resource web --lifetime PT10S --node n2"
+    assert followed(*in_vain)[0] == [prefer, prefer, MOVE, ban, MOVE]
+    assert followed(in_vain[0], trouble="already active")[0][:2] == [prefer, MOVE]
+
+
 @pytest.mark.parametrize(
     ("changes", "why"),
     [

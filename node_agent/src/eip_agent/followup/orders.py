@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0
+_PREFER_SECONDS = 5.0
 _FIRST = ("failed", "moving", "seen", "done")
 _NO = "Pacemaker would not run it there"
 _KNOWN_SECONDS = 5.0
@@ -111,13 +112,18 @@ class Orders:
         """Prefers this node and bans the old one: infinite stickiness beats any preference."""
         if followed.asked_at == NEVER:
             followed.busy_at = s.now
+        followed.asked_at = s.now
         self._tell(followed, "moving", "Pacemaker is asked to move it")
         lease = ["--resource", followed.top, "--lifetime", f"PT{LEASE_SECONDS}S", "--node"]
+        # A ban that lapses stops a clone's copy, even with `--promoted`: try without one first.
+        is_in_vain = followed.banned or s.now - followed.busy_at >= _PREFER_SECONDS
+        only_prefer = followed.top in s.pacemaker.promotable and not is_in_vain
+        if only_prefer and not self._run(["--move", *lease, s.node_name]):
+            return ""
         # `--move` bans only where it still runs, and what it depends on may be stopping there.
         for node in sorted(followed.banned):
             self._run(["--ban", *lease, node])
         followed.banned |= s.pacemaker.running_on.get(resource, frozenset()) - {s.node_name}
-        followed.asked_at = s.now
         return self._run(["--move", *lease, s.node_name, "--force"])
 
     def _take_back(self, s: Sight, followed: _Followed) -> None:

@@ -172,9 +172,11 @@ def _with_resources(
         if (name := top.get("id", "")) in tops.values()
         and state_on(node_name, ways_in(top, name), root) != "started"
     )
+    promotable = root.iterfind("resources/clone[@multi_state='true']")
     return dataclasses.replace(
         view,
         unfinished=unfinished,
+        promotable=frozenset(clone.get("id", "") for clone in promotable),
         roles=roles,
         running_on=running_on,
         tops=tops,

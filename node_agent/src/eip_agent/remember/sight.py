@@ -31,6 +31,7 @@ class PacemakerView:
     `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
     `unfinished`: the groups among `tops` that do not run here as a whole.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
+    `promotable`: the clones that have a promoted role.
     """
 
     state: str = "unknown"
@@ -51,6 +52,7 @@ class PacemakerView:
     incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
     under_way: bool = False
     unfinished: frozenset[str] = frozenset()
+    promotable: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
