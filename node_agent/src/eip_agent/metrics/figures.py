@@ -15,6 +15,7 @@ from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, Re
 from eip_agent.conclude import view
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 from eip_agent.remember.sight import NEVER
+from eip_agent.report import contents
 
 if TYPE_CHECKING:
     from eip_agent.calls.outcome import Outcome
@@ -85,7 +86,7 @@ def of_cluster(s: Sight) -> Iterator[Sample]:
         return
     lost = view.lost_peers(s)
     yield "quorate", {}, s.pacemaker.quorate
-    yield "node_healthy", {}, None if s.pacemaker_trouble else not view.failing(s)
+    yield "node_healthy", {}, None if s.pacemaker_trouble else not contents.failing(s)
     for peer in sorted(lost.union(s.pacemaker.members) - {s.node_name})[:MAX_NODES]:
         yield "peer_seen", {"peer": peer}, peer not in lost
 
@@ -93,12 +94,12 @@ def of_cluster(s: Sight) -> Iterator[Sample]:
 def of_resources(s: Sight, resources: Iterable[str]) -> Iterator[Sample]:
     """What runs here, what could, and whose each address is."""
     states = {name: view.resource_state(s, name) for name in resources}
-    awaiting = view.awaiting(s, states)
+    awaiting = contents.awaiting(s, states)
     for name, state in states.items():
         labels = {"resource": name}
         yield from _states("resource_state", labels, state, RESOURCE_STATES)
         yield "grant_awaited", labels, None if state == "unknown" else name in awaiting
-        chance = view.with_chance(s, name, ResourceState(state, 0))
+        chance = contents.with_chance(s, name, ResourceState(state, 0))
         yield "resource_could_run", labels, chance.could_run
         yield "failover_possible", labels, _known(chance.next_node)
         yield from _of_address(s, name)

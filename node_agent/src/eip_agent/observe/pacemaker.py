@@ -19,7 +19,7 @@ RC_DISCONNECTED = 102
 
 NO_XML = "crm_mon prints no XML"
 
-_BANNING = ("start", "monitor", "promote")
+_BANNING = ("start", "monitor", "asyncmon", "promote")
 """What may keep a resource off a node once it has failed there; a failed stop blocks it instead."""
 
 _LATER = {"leading": "started", "incomplete": "stopped"}
@@ -178,10 +178,12 @@ def _with_resources(
         for member in view.failed_here.intersection(map(base_name, top)).difference(roles)
         if state_on(node_name, ways_in(top, member), root) == "stopped"
     )
+    promotable = root.iterfind("resources/clone[@multi_state='true']")
     return dataclasses.replace(
         view,
         broken=broken & unfinished,
         unfinished=unfinished,
+        promotable=frozenset(clone.get("id", "") for clone in promotable),
         roles=roles,
         running_on=running_on,
         tops=tops,

@@ -32,6 +32,7 @@ class PacemakerView:
     `unfinished`: the groups among `tops` that do not run here as a whole; `broken`: those of
     them in which a member that is not watched has failed here, and is stopped.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
+    `promotable`: the clones that have a promoted role.
     """
 
     state: str = "unknown"
@@ -53,6 +54,7 @@ class PacemakerView:
     under_way: bool = False
     unfinished: frozenset[str] = frozenset()
     broken: frozenset[str] = frozenset()
+    promotable: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
