@@ -217,7 +217,7 @@ def _stage_for_rpm(tree: Path) -> None:
 
 
 def _sortable(version: str) -> str:
-    """The version as dpkg and rpm sort it: `0.2.0.dev1` would be newer than 0.2.0 to them."""
+    """The version as dpkg and rpm sort it: `0.3.0.dev1` would be newer than 0.3.0 to them."""
     return version.replace(".dev", "~dev")
 
 

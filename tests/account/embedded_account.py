@@ -246,7 +246,7 @@ class PlainPacker:
 
     def agent(self, folder: Path) -> Path:
         """What no simulated node fetches."""
-        package = folder / "eip-agent_0.2.0_all.deb"
+        package = folder / "eip-agent_0.3.0_all.deb"
         package.write_bytes(b"fetched by nobody")
         return package
 

@@ -22,7 +22,7 @@ from lab.embedded.world import StackWorld
 ROOT = Path(__file__).parents[2]
 TEMPLATE = ROOT / "examples/classic/template.yaml"
 PARAMETERS = {
-    "AgentPackageUrl": "https://packages.example/eip-agent_0.2.0_all.deb",
+    "AgentPackageUrl": "https://packages.example/eip-agent_0.3.0_all.deb",
     "AgentPackageSha256": "0" * 64,
     "AdminCidr": "192.0.2.0/24",
 }

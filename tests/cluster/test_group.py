@@ -90,6 +90,6 @@ def test_a_service_that_fails_behind_them_in_a_split_brain_moves_both(place: Pla
             lambda: any(a["split_brain"] for a in status_of(place.aws)["addresses"]), "split-brain"
         )
         member = ("--resource", "vip-local", "--node", active)
-        cluster.node(active).run("crm_resource", "--fail", *member)
+        cluster.run(active, ["crm_resource", "--fail", *member])
         await_both_on(place, standby)
         cluster.heal()

@@ -4,4 +4,4 @@ Nothing is decided here. Each command sends one request and shows the answer; th
 every request itself.
 """
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"

@@ -5,4 +5,4 @@ distribution's botocore alone would take more memory than the whole agent does. 
 permission and decides nothing about an address; Pacemaker decides here, the arbiter in the region.
 """
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
