@@ -218,6 +218,9 @@ class _Ports:
     def register(self, cluster_id: str, node: Node, addresses: tuple[ShippedAddress, ...]) -> str:
         raise UnaskedError(cluster_id, node, addresses)
 
+    def admit(self, snapshot: Snapshot, membership: object) -> Committed:
+        raise UnaskedError(snapshot, membership)
+
     def readdress(self, snapshot: Snapshot, addresses: Mapping[str, ShippedAddress]) -> Committed:
         raise UnaskedError(snapshot, addresses)
 

@@ -23,6 +23,7 @@ from eip_agent.observe.corosync import NoReadingError
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER, Chance, Word
+from eip_agent.report.introduction import Introduction
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
@@ -108,6 +109,7 @@ class AgentProcess:
         self.clean_up = CleanUp(
             board.words, settings.resources, self._crm_resource, say, self._monotonic()
         )
+        self.introduction = Introduction(self._attrd_updater, say)
         self.losses = Losses(self._crm_resource, say)
         self.orders = Orders(self._crm_resource, node.crm_attribute, say)
         self.reporter = Reporter(
@@ -220,6 +222,7 @@ class AgentProcess:
             s.last_roles,
             s.ever_seen,
             s.owed,
+            s.peers,
             s.links_unread,
             bool(self.board.looking.trouble),
         )
@@ -233,6 +236,7 @@ class AgentProcess:
         if owed != self.board.glance().owed:
             self.board.know(owed=owed)
         ordered = bool(self.board.glance().orders)
+        self.introduction.step(self.board.sight())
         self._ask_about_health()
         self._ask_the_scheduler()
         if owed or ordered or self.orders.progress or self._lost() or self._noted():
@@ -249,7 +253,7 @@ class AgentProcess:
         acts = s.pacemaker.under_way or self.board.cadence_seconds < self.settings.alert_seconds
         if s.chances_at < s.pacemaker_at and s.pacemaker.state in SETTLED_STATES and not acts:
             chances = {name: Chance(node.could_run(name)) for name in self.settings.resources}
-            self.board.know(chances=chances, chances_at=self._monotonic())
+            self.board.know(chances=chances, chances_at=self._monotonic(), corosync_cluster="ha")
 
     def _ask_about_health(self) -> None:
         """As the shipped outlook, which has Pacemaker's scheduler say whether it matters."""
@@ -338,6 +342,11 @@ class AgentProcess:
             self.loop.sleep(2.0 if trouble == "hangs" else 0.01)
             raise NoReadingError(trouble)
         return self.node.links(node_ids)
+
+    def _attrd_updater(self, arguments: list[str]) -> str:
+        peer = self.node.peer
+        peer.attribute = (peer.lives, arguments[-1].partition("@")[0])
+        return ""
 
     def _crm_resource(self, arguments: list[str]) -> str:
         trouble = self.node.trouble("crm_resource")

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.decision.forgetting import former_with, unheld
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -126,6 +127,13 @@ class MemoryStore:
             addresses=before.addresses or {a.resource: a for a in addresses},
         )
         return former
+
+    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+        """Writes who belongs to the cluster, if the version still holds."""
+        now = self._clusters.get(snapshot.cluster_id)
+        if now is None or now.version != snapshot.version:
+            return self._lost(snapshot, holds=bool(now and now.membership == membership), line=None)
+        return self._put(replace(now, membership=membership), None)
 
     def readdress(
         self, snapshot: Snapshot, addresses: Mapping[str, Address]

@@ -75,6 +75,8 @@ class Peer:
         """Whether Pacemaker has yet to look at what runs here: so long it shows nothing."""
 
         self.lives = 0
+        self.attribute = (-1, "")
+        """The transient attribute with the instance id, and in which life it was set."""
         self.side = Side((name,), name, 0.0, Cib())
         self.resources = {resource: Here() for resource in resources}
 

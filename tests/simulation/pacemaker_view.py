@@ -46,12 +46,14 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         if (resource, peer.name) in side.cib.failures:
             failed_here.add(resource)
     tops = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
+    online = [cluster.peers[name] for name in side.members]
     banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
     return PacemakerView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         dc=side.dc,
         quorate=cluster.quorate(side),
         members=side.members,
+        instances=tuple(p.attribute[1] for p in online if p.attribute[0] == p.lives),
         lost=lost,
         under_way=any(
             cluster.peers[name].resources[resource].role in ("Starting", "Stopping")

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
 from eip_arbiter.ports import (
@@ -141,6 +142,10 @@ class Ports(_Steps):
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.register(cluster_id, node, addresses))
+
+    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+        """Passed on."""
+        return self._dynamodb(lambda: self._region.store.admit(snapshot, membership))
 
     def readdress(
         self, snapshot: Snapshot, addresses: Mapping[str, Address]

@@ -31,6 +31,7 @@ from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
 from eip_agent.remember.memory import Words
+from eip_agent.report.introduction import Introduction
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 
@@ -77,6 +78,9 @@ class Agent:
         self._clean_up = CleanUp(words, settings.resources, ask_pacemaker, say, time.monotonic())
         self._losses = Losses(ask_pacemaker, say)
         self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
+        self._introduction = Introduction(
+            partial(attempt, shlex.split(settings.attrd_updater)), say
+        )
         self._health = Health(settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(
@@ -171,6 +175,7 @@ class Agent:
         self._losses.step(s)
         if self._orders.step(s, self._clock.now_ms()):
             self._board.know()
+        self._introduction.step(s)
         if s.orders:
             return self._settings.claim_seconds
         is_calm = not owed and self._board.cadence_seconds >= self._settings.calm_seconds

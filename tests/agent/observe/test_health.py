@@ -267,12 +267,16 @@ def test_a_running_agent_tells_pacemaker_of_its_checks(
             health_timeout_seconds=0.5,
         )
         node.start()
+
+        def health() -> list[str]:
+            return [call for call in node.calls("attrd_updater") if "#health" in call]
+
         wait_until(lambda: SET_RED in node.calls("attrd_updater"), "the node is red")
         assert f"check=http://127.0.0.1:{number}/up?now=1  is_well=False" in node.log()
         to_send[0] = b"HTTP/1.1 200 OK\r\n"
-        wait_until(lambda: node.calls("attrd_updater")[-1] == SET_GREEN, "it is green again")
-        told = node.calls("attrd_updater")
+        wait_until(lambda: health()[-1] == SET_GREEN, "it is green again")
+        told = health()
         assert node.stop() == 0
-        assert node.calls("attrd_updater") == told, "its end changes nothing"
+        assert health() == told, "its end changes nothing"
     finally:
         node.close()

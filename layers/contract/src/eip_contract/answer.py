@@ -11,6 +11,7 @@ YOURS, WAIT, NO = "yours", "wait", "no"
 
 HELD, EARLY, MOVING, OPEN, ASKED, FREE = "held", "early", "moving", "open", "asked", "free"
 SPLIT, APART, PAUSED, TAG, PLACE, DENIED = "split", "apart", "paused", "tag", "place", "ec2"
+STRANGER = "stranger"
 
 REASONS = {
     HELD: (YOURS, "granted to this node"),
@@ -22,6 +23,7 @@ REASONS = {
     SPLIT: (NO, "{holder} holds {ip} by term {term}; it answers, so this is a split-brain"),
     APART: (NO, "{holder} serves with {ip}, and this node cannot reach it"),
     PAUSED: (NO, "the cluster is paused, so {ip} stays with {holder}; see eip-arbiter resume"),
+    STRANGER: (NO, "this instance has never met a member of the cluster; see eip-arbiter doctor"),
     TAG: (NO, "this instance is tagged eip-arbiter:nofailover"),
     PLACE: (NO, "this instance's network interface cannot take {ip}; see eip-agent doctor"),
     DENIED: (NO, "EC2 refuses to move {ip} to this instance; see eip-arbiter doctor"),

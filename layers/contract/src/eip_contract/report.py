@@ -125,7 +125,8 @@ class NodeReport:
     """One report. Order among the reports of a node is `(incarnation, seq)`, never a clock.
 
     `awaiting` names the resources that this node runs or starts without knowing that the address
-    was granted to it. `public_ips` is None when the metadata service did not answer.
+    was granted to it. `public_ips` is None when the metadata service did not answer. `peers` are
+    the instances that have shared a Corosync membership with this node since its agent started.
     """
 
     cluster_id: str
@@ -144,6 +145,8 @@ class NodeReport:
     failing: tuple[str, ...] = ()
     public_ips: tuple[str, ...] | None = None
     order: OrderProgress | None = None
+    peers: tuple[str, ...] = ()
+    corosync_cluster: str = ""
 
     @property
     def raises_alarm(self) -> bool:
@@ -173,6 +176,8 @@ class NodeReport:
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "order": None if self.order is None else dataclasses.asdict(self.order),
+            **({"peers": list(self.peers)} if self.peers else {}),
+            **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
         }
 
 
@@ -188,7 +193,7 @@ def parse_report(detail: Any) -> NodeReport:
     version = detail.get("schema_version")
     if version != SCHEMA_VERSION or isinstance(version, bool):
         raise ReportRejected("schema_version", _other_version(version))
-    p = Problems()
+    p, corosync = Problems(), detail.get("corosync_cluster")
     report = NodeReport(
         cluster_id=p.text("cluster_id", detail.get("cluster_id"), NAME),
         node_name=p.text("node_name", detail.get("node_name"), NAME),
@@ -211,6 +216,8 @@ def parse_report(detail: Any) -> NodeReport:
         failing=_failing(p, detail.get("health")),
         public_ips=_public_ips(p, detail.get("public_ips")),
         order=_order(p, detail.get("order")),
+        peers=p.texts("peers", detail.get("peers", []), INSTANCE_ID, MAX_NODES),
+        corosync_cluster="" if corosync is None else p.text("corosync_cluster", corosync, NAME),
     )
     for resource in report.awaiting:
         if resource not in report.resources:

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 
 from eip_contract.report import NodeReport
 
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 
@@ -95,6 +96,10 @@ class Store(Protocol):
         Returns:
             The cluster that the instance was registered for before, the same one included.
         """
+        ...
+
+    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+        """Writes who belongs to the cluster, if the version still holds."""
         ...
 
     def readdress(

@@ -21,6 +21,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Callable
 
+from eip_contract.fields import NAME
+
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError, ended
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
@@ -125,6 +127,7 @@ class Outlook:
             # Pacemaker's own name for this node, whatever the machine's is.
             settings = dataclasses.replace(self._settings, node_name=self._board.glance().node_name)
             cib = Cib.live(settings, self._folder)
+            self._board.know(corosync_cluster=_name_of(cib.root))
             text = ET.tostring(cib.root, "unicode")
             chances = answers(cib, self._text, self._holders)
         except (NoAnswerError, OSError) as error:
@@ -142,6 +145,12 @@ class Outlook:
         tolerates = any(each.could_run for each in chances.values())
         tolerated = failing if tolerates else ()
         self._board.know(chances=chances, chances_at=began, tolerated=tolerated)
+
+
+def _name_of(cib: ET.Element) -> str:
+    """The name of the Corosync cluster, which Pacemaker copies into the CIB."""
+    pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
+    return next(filter(NAME.match, (pair.get("value", "") for pair in pairs)), "unnamed")
 
 
 def _version_of(cib: str) -> list[str]:

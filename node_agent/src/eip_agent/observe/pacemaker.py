@@ -9,7 +9,7 @@ import dataclasses
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 
-from eip_contract.fields import NAME
+from eip_contract.fields import INSTANCE_ID, NAME
 
 from eip_agent.observe.roles import OPERATION, UNDER_WAY, base_name, is_true, state_on, ways_in
 from eip_agent.remember.sight import PacemakerView
@@ -17,6 +17,7 @@ from eip_agent.remember.sight import PacemakerView
 RC_DISCONNECTED = 102
 """`crm_mon`'s exit status and `<status code>` when no Pacemaker runs here."""
 
+INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
 NO_XML = "crm_mon prints no XML"
 
 _BANNING = ("start", "monitor", "asyncmon", "promote")
@@ -67,8 +68,19 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
         if nodes[node_name].get("health") == "red"
         else (),
     )
-    view = dataclasses.replace(view, under_way=any(map(_is_under_way, root.iter("resource"))))
+    under_way = any(map(_is_under_way, root.iter("resource")))
+    view = dataclasses.replace(view, under_way=under_way, instances=_instances(root, view.members))
     return _with_resources(view, root, node_name, watched)
+
+
+def _instances(root: ET.Element, members: tuple[str, ...]) -> tuple[str, ...]:
+    said = (
+        attribute.get("value", "").partition("@")[0]
+        for name in members
+        for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
+        if attribute.get("name") == INSTANCE_ATTRIBUTE
+    )
+    return tuple(filter(INSTANCE_ID.match, said))
 
 
 def own_nodes(text: str) -> tuple[str, ...]:

@@ -9,6 +9,8 @@ import dataclasses
 import time
 from typing import TYPE_CHECKING, Any, Callable
 
+from eip_contract.report import MAX_NODES
+
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.unheard import sighting
@@ -57,7 +59,7 @@ class Watchers:
         self._looking, self._probes = Looking(settings, say), Probes(settings)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.calm_seconds)
         self._first_look_at: float | None = None
-        self._links_at = NEVER
+        self._links_at = self._joined_at = NEVER
         self.state = State(board, settings, say)
 
     def observe(self) -> float:
@@ -101,7 +103,11 @@ class Watchers:
         if _starting(s):
             return _STARTING_SECONDS
         troubled = seen.state not in ("online", "standby") or lost_peers(s) or s.orders
-        return _TROUBLED_SECONDS if troubled else self._settings.calm_seconds
+        # No alert tells that a new member has published its instance id.
+        meets = (
+            len(seen.instances) < len(seen.members) and began - self._joined_at < SETTLING_SECONDS
+        )
+        return _TROUBLED_SECONDS if troubled or meets else self._settings.calm_seconds
 
     def _note_reading(self, seen: PacemakerView, *, gone: bool) -> None:
         if seen.state == "unknown":
@@ -139,6 +145,7 @@ class Watchers:
             for name, since in incomplete_since.items()
             if began - since > SETTLING_SECONDS
         }
+        met = dict.fromkeys((*seen.instances, *before.peers))
         whole = {
             name: began
             for name, top in seen.tops.items()
@@ -152,6 +159,7 @@ class Watchers:
                 for name, role in {**seen.roles, **for_good}.items()
             },
             "incomplete_since": incomplete_since,
+            "peers": tuple(i for i in met if i != before.instance_id)[:MAX_NODES],
             "ever_seen": before.ever_seen | set(seen.members),
             "contradicted_since": {
                 name: before.contradicted_since.get(name, began)
@@ -162,6 +170,7 @@ class Watchers:
 
     def _tell_membership(self, before: PacemakerView, after: PacemakerView) -> None:
         if (before.state, before.members) != (after.state, after.members):
+            self._joined_at = time.monotonic()
             self._say(
                 "Pacemaker's view changed",
                 state=after.state,

@@ -31,6 +31,7 @@ class PacemakerView:
     `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
     `unfinished`: the groups among `tops` that do not run here as a whole; `broken`: those of
     them in which a member that is not watched has failed here, and is stopped.
+    `instances`: the instance ids of the members whose agents have published them.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     `promotable`: the clones that have a promoted role.
     """
@@ -55,6 +56,7 @@ class PacemakerView:
     unfinished: frozenset[str] = frozenset()
     broken: frozenset[str] = frozenset()
     promotable: frozenset[str] = frozenset()
+    instances: tuple[str, ...] = ()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
@@ -129,6 +131,7 @@ class Sight:
     those of the last settled view, `contradicted_since` tells since when Pacemaker has shown a
     resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
     `whole_at`: when a resource was last seen running here with all of its group.
+    `peers`: the instances that were ever among the members, the latest first.
     `owed` are resources with a refused start that Pacemaker is yet to forget.
     `advanced_at` tells for each instance when its last report was seen to advance.
     `unregistered_since`: since when the state, as far as it could be
@@ -150,6 +153,8 @@ class Sight:
     corosync_gone: bool = False
     links_unread: bool = False
     ever_seen: frozenset[str] = frozenset()
+    peers: tuple[str, ...] = ()
+    corosync_cluster: str = ""
     last_roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)

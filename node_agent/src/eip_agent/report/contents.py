@@ -161,6 +161,7 @@ def news(report: NodeReport) -> tuple[object, ...]:
         report.failing,
         report.public_ips,
         report.order,
+        report.peers,
         report.next_report_within_ms,
     )
 

@@ -173,6 +173,8 @@ class Reporter:
             failing=contents.failing(s),
             public_ips=_shown(s),
             order=self._orders.progress,
+            peers=tuple(sorted(s.peers)),
+            corosync_cluster=s.corosync_cluster,
         )
         return dataclasses.replace(report, cause=contents.cause(self.last, report))
 

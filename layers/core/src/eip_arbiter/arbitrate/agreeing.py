@@ -167,7 +167,7 @@ class _Making:
 
     def _is_in_use(self, entry: Address) -> bool:
         """Whether it is tagged, or has lost its tag while a node still speaks of its resource."""
-        reports = (node.report for node in self.snapshot.nodes.values())
+        reports = (node.report for node in self.snapshot.own.values())
         spoken_of = any(report and entry.resource in report.resources for report in reports)
         return entry.allocation_id in self.every_allocation or spoken_of
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from eip_arbiter.decision import members
 from eip_arbiter.decision.snapshot import Address, Node, Snapshot
 
 SOURCE = "eip-arbiter"
@@ -144,3 +145,9 @@ def _about(
 
 def _node(node: Node | None) -> dict[str, str] | None:
     return {"node": node.name, "instance_id": node.instance_id} if node else None
+
+
+def stranger(snapshot: Snapshot, address: Address, instance_id: str, at_ms: int) -> Announcement:
+    """An instance with the cluster's tag is in another Corosync cluster."""
+    sentence = members.warning(snapshot, instance_id)
+    return _about(BLOCKED, snapshot, address, at_ms, sentence, instance_id=instance_id)

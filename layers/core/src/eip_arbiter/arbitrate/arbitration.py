@@ -19,7 +19,7 @@ from eip_arbiter.arbitrate.lookups import Lookups, NotTaggedError
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.arbitrate.settling import Settler
-from eip_arbiter.decision import decide
+from eip_arbiter.decision import decide, members
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
@@ -93,11 +93,19 @@ class Arbiter:
                 f"{report.instance_id} was taken out of {report.cluster_id} right after it joined"
             )
             raise ReportRejected("not_tagged", text)
-        snapshot = self.on_snapshot(outcome.snapshot)
+        snapshot = self.on_snapshot(self._met(outcome.snapshot, report))
         node = outcome.snapshot.nodes[report.instance_id]
         if node.registered_for != report.incarnation or self._wants_a_look(snapshot, report):
             self._refresh(report, node)
         return snapshot
+
+    def _met(self, before: Snapshot, report: NodeReport) -> Snapshot:
+        """Takes in whom a node has met; whoever writes a stranger down tells people, once."""
+        after = self.registry.admit(before, members.after(before, report))
+        for stranger in after.membership.strangers.keys() - before.membership.strangers.keys():
+            for address in list(after.addresses.values())[:1]:
+                self.announcer.announce(announcing.stranger(after, address, stranger, self.clock()))
+        return after
 
     def _wants_a_look(self, snapshot: Snapshot, report: NodeReport) -> bool:
         """Whether a claim fails for what is known of its node: that may have changed just now.

@@ -6,6 +6,7 @@ of its agent register it; the watch compares every node and address each minute.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
@@ -14,8 +15,10 @@ from eip_contract.report import NodeReport, ReportRejected
 from eip_arbiter.arbitrate.agreeing import agreed
 from eip_arbiter.arbitrate.lookups import NotTaggedError
 from eip_arbiter.arbitrate.narrating import line
+from eip_arbiter.decision import claims, members
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
-from eip_arbiter.ports import Committed, Inventory, Store, Telemetry
+from eip_arbiter.ports import Committed, Inventory, MoveFailedError, Store, Telemetry
 
 
 @dataclass(frozen=True)
@@ -73,7 +76,30 @@ class Registry:
             self._leave(former, instance_id, cluster_id)
         snapshot = self.store.read(cluster_id)
         if snapshot is not None:
-            self._forget_terminated(self._agree_as_far_as_possible(snapshot, tagged))
+            snapshot = self._agree_as_far_as_possible(snapshot, tagged)
+            # Those whom a new node replaces may have gone without an event.
+            is_new = instance_id not in snapshot.own
+            heard = [i for i, n in snapshot.nodes.items() if claims.is_fresh(n, self.clock())]
+            alive = heard if is_new else snapshot.membership.members
+            self._forget_terminated(self._agree_members(snapshot, alive))
+
+    def admit(self, snapshot: Snapshot, membership: Membership) -> Snapshot:
+        """Writes who belongs to the cluster, where that has changed."""
+        if membership == snapshot.membership:
+            return snapshot
+        outcome = self.store.admit(snapshot, membership)
+        if not isinstance(outcome, Committed):
+            return snapshot
+        sentence = f"the members are {', '.join(membership.members) or 'all terminated'}"
+        self.telemetry.decided("members", sentence, cluster=snapshot.cluster_id)
+        return outcome.snapshot
+
+    def _agree_members(self, snapshot: Snapshot, alive: Collection[str]) -> Snapshot:
+        """Asks EC2 about the other members: one stays until it is terminated, tagged or not."""
+        doubted, gone = [i for i in members.without(snapshot).members if i not in alive], []
+        with contextlib.suppress(MoveFailedError):  # the watch asks again
+            gone = [i for i in doubted if self.inventory.node(i) is None]
+        return self.admit(snapshot, members.without(snapshot, gone))
 
     def _agree_as_far_as_possible(
         self, snapshot: Snapshot, tagged: tuple[Address, ...]
@@ -154,6 +180,7 @@ class Registry:
                 )
         if changed:
             snapshot = self.store.read(snapshot.cluster_id) or snapshot
+        snapshot = self._agree_members(snapshot, instances)
         return self._take_out(snapshot, gone) if gone else snapshot
 
     def _leave(self, cluster_id: str, instance_id: str, belongs_to: str) -> None:

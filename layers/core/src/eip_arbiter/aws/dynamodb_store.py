@@ -17,6 +17,7 @@ from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
 from eip_arbiter.decision.forgetting import former_with, unheld
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -140,6 +141,13 @@ class DynamoDbStore(StateTable):
             sets.append(f"{key.ADDRESSES}.#a{index} = :a{index}")
         update = f"SET {', '.join(sets)}"
         return isinstance(self._update(cluster_id, update, condition, names, values), Written)
+
+    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+        """One UpdateItem, conditional on the version."""
+        change, record = Change(snapshot, None), shape.MEMBERSHIP.write(membership)
+        change.values[":who"] = record
+        update = f"SET {shape.WHO} = :who, {change.sets}"
+        return self._changed(change, update, lambda item: item.get(shape.WHO) == record)
 
     def readdress(
         self, snapshot: Snapshot, addresses: Mapping[str, Address]

@@ -14,6 +14,7 @@ from eip_contract.answer import Answer
 from eip_contract.report import OrderProgress, ResourceState
 
 from eip_arbiter.aws.codec import Codec, Key
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
@@ -26,7 +27,7 @@ from eip_arbiter.decision.snapshot import (
     Snapshot,
 )
 
-ALARMS, EVIDENCE = "al", "e"
+ALARMS, EVIDENCE, WHO = "al", "e", "w"
 PAUSED_BY, PAUSE_REPLACED = "pb", "pr"
 WAITING = "x"
 """Lines by their version, as text; not there before the first one."""
@@ -111,6 +112,7 @@ ADDRESS = Codec(
 EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
 LINE = Codec(HistoryEntry, at_ms="at", resource="r", term="t", kind="k", sentence="s", evidence="e")
 _FORMER = Codec(FormerReport, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
+MEMBERSHIP = Codec(Membership, members="m", joining="j", strangers="s")
 _CLUSTER = Codec(
     Snapshot,
     version=key.VERSION,
@@ -118,6 +120,7 @@ _CLUSTER = Codec(
     paused_until_ms=key.PAUSED_UNTIL,
     paused_by=PAUSED_BY,
     pause_replaced=PAUSE_REPLACED,
+    membership=Key(WHO, MEMBERSHIP.read),
 )
 
 

@@ -25,6 +25,8 @@ QUORUM_MS = 1_500
 """So much later than the quorate side, a holder may learn that it has lost its quorum."""
 SLOW_MOVE_MS = 4_000
 """EC2 moves an address within a second or so. Whoever waits longer waits for an outage to end."""
+MEETING_MS = 3_000
+"""A node that has just joined may start before its agent has seen whom it has met."""
 LOOKUP_MS = 12_000
 """A private address may float in right before the claim. By then EC2 was asked about it twice."""
 TRY_AGAIN_MS, TRY_AGAIN_SERVED_MS = 20_000, 300_000
@@ -84,6 +86,9 @@ class _Asker:
             found = self._as_holder()
         elif self.case.order_to(self.node):
             found = self._without_place()
+        elif self.node.instance_id not in self.case.snapshot.own:
+            has_waited = self.state.claim is not None and self.state.for_ms >= MEETING_MS
+            found = reasons.STRANGER if has_waited or self._is_banned else None
         else:
             found = self._barred() or self._against_holder(is_split_brain)
         return found or (reasons.FREE if self._is_banned else None)
@@ -182,5 +187,5 @@ def _another_could_serve(case: Case) -> bool:
         return may_run and not (before and before.reason == reasons.DENIED)
 
     is_paused = case.now_ms < case.snapshot.paused_until_ms
-    others = (node for node in case.snapshot.nodes.values() if node is not case.holder)
+    others = (node for node in case.snapshot.own.values() if node is not case.holder)
     return not is_paused and any(map(could, others))

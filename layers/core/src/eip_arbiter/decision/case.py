@@ -44,7 +44,7 @@ class Case:
         """
         claiming = [
             node
-            for node in self.snapshot.nodes.values()
+            for node in self.snapshot.own.values()
             if node.instance_id != self.address.holder
             and self.claims(node)
             and not self.instance_goes(node)
@@ -81,7 +81,7 @@ class Case:
         report = self.holder.report if self.holder else None
         reports = [report]
         if report and report.pacemaker_state == "offline":
-            reports += [node.report for node in self.snapshot.nodes.values()]
+            reports += [node.report for node in self.snapshot.own.values()]
         addresses = self.snapshot.addresses
         for states in (each.resources for each in reports if each):
             own = states.get(self.address.resource)
@@ -111,6 +111,8 @@ class Case:
 
     def passed_over(self, node: Node) -> str | None:
         """Why the address never goes to this node by itself, or None."""
+        if node.instance_id not in self.snapshot.own:
+            return "has never met a member of the cluster"
         lacks = node.lacks(self.address.private_ip_index)
         return "is tagged nofailover" if node.nofailover else lacks
 
@@ -200,7 +202,7 @@ class Case:
         # After a heal the holder's last word may still be from before it.
         apart = theirs.node_name not in mine.members
         # Nor has a Pacemaker that has just started a quorum to speak of, whatever Corosync has.
-        joins = theirs.pacemaker_state == "pending"
+        joins = theirs.pacemaker_state == "pending" or self._is_joining(claimant)
         return apart and mine.quorate and not theirs.quorate and not joins
 
     @cached_property
@@ -208,7 +210,7 @@ class Case:
         """When the challenge of the holder was opened, None while nobody challenges it."""
         openings = [
             opened
-            for node in self.snapshot.nodes.values()
+            for node in self.snapshot.own.values()
             if node.instance_id != self.address.holder and (opened := self._opening(node))
         ]
         return max(min(openings), self.address.changed_at_ms) if openings else None
@@ -279,9 +281,12 @@ class Case:
         report = node.report
         return report is not None and report.quorum_mode in REAL_QUORUM and not report.quorate
 
+    def _is_joining(self, node: Node) -> bool:
+        return node.instance_id in self.snapshot.membership.joining
+
     def _both_see_the_cut(self, claimant: Node) -> bool:
         mine, theirs = claimant.report, self.holder.report if self.holder else None
-        if mine is None or theirs is None:
+        if mine is None or theirs is None or self._is_joining(claimant):
             return False
         lost_sight = theirs.node_name not in mine.members or theirs.node_name in mine.suspects
         return lost_sight and mine.node_name in theirs.members

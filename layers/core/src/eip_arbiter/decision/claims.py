@@ -132,7 +132,7 @@ def _heard_since(node: Node, resource: str, granted_at_ms: int) -> bool:
 def lost_by(snapshot: Snapshot, node: Node, now_ms: int) -> Node | None:
     """Who lost sight of this node, which has said nothing since; None for nobody."""
     heard_at_ms = node.report.received_at_ms if node.report else 0
-    for other in snapshot.nodes.values():
+    for other in snapshot.own.values():
         theirs = other.report
         if other is node or theirs is None or not is_fresh(other, now_ms):
             continue

@@ -18,7 +18,7 @@ UNSEEN_MS = 20_000
 
 def obstacle(case: Case, target: Node, *, force: bool) -> str | None:
     """Why this node cannot be an order's target, or cannot be any longer; else None."""
-    others = (node for node in case.snapshot.nodes.values() if node is not target)
+    others = (node for node in case.snapshot.own.values() if node is not target)
     quorate = (n for n in others if case.is_fresh(n) and n.report and n.report.quorate)
     if case.lacks_real_quorum(target) and (other := next(quorate, None)):
         return f"has no quorum, and {other.name} has"

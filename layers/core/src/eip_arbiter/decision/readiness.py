@@ -19,7 +19,7 @@ IDLE_MS = 120_000
 
 def standbys(case: Case) -> tuple[Node, ...]:
     """The nodes that could take the address over: all but the holder."""
-    nodes = case.snapshot.nodes.values()
+    nodes = case.snapshot.own.values()
     return tuple(node for node in nodes if node.instance_id != case.address.holder)
 
 
@@ -53,7 +53,7 @@ def problems_of_names(case: Case) -> tuple[str, ...]:
     Nodes tell whom they see and lost by these names, so what they say of one is said of both.
     """
     said: dict[str, list[str]] = {}
-    for node in case.snapshot.nodes.values():
+    for node in case.snapshot.own.values():
         if case.is_fresh(node):
             said.setdefault(node.name, []).append(node.instance_id)
     return tuple(

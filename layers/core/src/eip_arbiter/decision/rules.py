@@ -7,6 +7,8 @@ A *claim* is a node's report that Pacemaker starts or runs the service there. It
 fresh, by the node's own promise of its next report. No rule moves an address without a claim, and
 none leaves it with nobody.
 
+A *stranger* has the tag but has never met a member. Its reports decide nothing: see `members`.
+
 A *grant* makes one node the holder, under a new *term*. It is written before EC2 is called, and
 only if the reports that it rests on are still the newest. The address is then *moving* until EC2
 agrees. A function that stalls or dies cannot settle an old term, and a later report resumes it.

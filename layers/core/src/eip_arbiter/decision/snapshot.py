@@ -14,6 +14,8 @@ from itertools import takewhile
 from eip_contract.answer import Answer
 from eip_contract.report import NodeReport, OrderProgress, ResourceState
 
+from eip_arbiter.decision.membership import Membership
+
 ELASTIC_IP = "elastic-ip"
 
 
@@ -297,6 +299,16 @@ class Snapshot:
     former: Mapping[str, FormerReport] = field(default_factory=dict)
     paused_by: str = ""
     pause_replaced: str = ""
+    membership: Membership = field(default_factory=Membership)
+
+    @property
+    def own(self) -> Mapping[str, Node]:
+        """The nodes without strangers, whose reports decide nothing."""
+        known = self.membership
+        if not known.members:
+            return self.nodes
+        own = {*known.members, *known.joining, *(a.holder for a in self.addresses.values())}
+        return {instance: node for instance, node in self.nodes.items() if instance in own}
 
     def nodes_named(self, name: str) -> tuple[Node, ...]:
         """The registered nodes that this name can mean: one instance id, or whoever says the name.
@@ -305,4 +317,4 @@ class Snapshot:
         """
         if name in self.nodes:
             return (self.nodes[name],)
-        return tuple(n for n in self.nodes.values() if n.report and n.report.node_name == name)
+        return tuple(n for n in self.own.values() if n.report and n.report.node_name == name)

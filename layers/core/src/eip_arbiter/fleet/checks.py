@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_arbiter.decision import claims, readiness
+from eip_arbiter.decision import claims, members, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
@@ -41,8 +41,14 @@ def of_service(snapshot: Snapshot, policy: Policy, now_ms: int) -> list[str]:
 
 def of_nodes(snapshot: Snapshot, now_ms: int) -> list[str]:
     """What is wrong with the nodes, which may harm nobody yet."""
-    found = (of_node(node, now_ms) for node in snapshot.nodes.values())
+    found = [of_node(node, now_ms) for node in snapshot.own.values()] + of_strangers(snapshot)
     return [check.sentence for check in found if not check.ok]
+
+
+def of_strangers(snapshot: Snapshot) -> list[Check]:
+    """The instances that have the tag and are in another Corosync cluster."""
+    strangers = sorted(members.without(snapshot).strangers)
+    return [Check("stranger", ok=False, sentence=members.warning(snapshot, i)) for i in strangers]
 
 
 def of_copies(case: Case) -> list[Check]:
@@ -133,7 +139,7 @@ def unclaimed(case: Case, holder: Node) -> str:
 
 def apart_since_ms(case: Case, running: list[str]) -> int:
     """Since when the resource has been running on these nodes, and not where the address is."""
-    nodes = [node for node in case.snapshot.nodes.values() if node.name in running]
+    nodes = [node for node in case.snapshot.own.values() if node.name in running]
     return max(case.address.changed_at_ms, *(said_since_ms(case, node) for node in nodes))
 
 
@@ -154,7 +160,7 @@ def running_on(case: Case) -> list[str]:
     Of a node that died as it ran it, the last word counts as fresh for some seconds more. One that
     lives on speaks again once the address is elsewhere.
     """
-    nodes = case.snapshot.nodes.values()
+    nodes = case.snapshot.own.values()
     told_since = [
         node.name
         for node in nodes
@@ -166,7 +172,7 @@ def running_on(case: Case) -> list[str]:
 
 def nodes_where(case: Case, state: str) -> list[str]:
     """The nodes that freshly say so of the resource, by name."""
-    nodes = case.snapshot.nodes.values()
+    nodes = case.snapshot.own.values()
     return sorted(n.name for n in nodes if case.is_fresh(n) and case.state_on(n) == state)
 
 

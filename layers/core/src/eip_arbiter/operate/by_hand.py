@@ -63,7 +63,7 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
 def _runs_on(snapshot: Snapshot, resource: str, target: Node) -> str:
     """The other node on which the resource runs in the target's sight, "" for none."""
     seen = target.report
-    for node in snapshot.nodes.values():
+    for node in snapshot.own.values():
         state = node.report.resources.get(resource) if node.report else None
         in_sight = seen and node.name in seen.members and node.name not in seen.suspects
         if node is not target and in_sight and state and state.state == "started":

@@ -23,6 +23,7 @@ from eip_arbiter.fleet.checks import (
     of_copies,
     of_node,
     of_split_brain,
+    of_strangers,
 )
 from eip_arbiter.looks import Preflight
 from eip_arbiter.operate.pausing import paused
@@ -89,8 +90,8 @@ def checks(snapshot: Snapshot, policy: Policy, now_ms: int, asking: Asking) -> l
             else f"{snapshot.cluster_id} is not paused",
         )
     ]
-    of_nodes = {n.instance_id: of_node(n, now_ms) for n in snapshot.nodes.values()}
-    found += of_nodes.values()
+    of_nodes = {n.instance_id: of_node(n, now_ms) for n in snapshot.own.values()}
+    found += [*of_nodes.values(), _members(snapshot), *of_strangers(snapshot)]
     tagged = asking.tagged(snapshot)
     if asking.trouble is None:
         found += _tags(snapshot, tagged, now_ms)
@@ -106,6 +107,13 @@ def checks(snapshot: Snapshot, policy: Policy, now_ms: int, asking: Asking) -> l
     if asking.trouble:
         found.append(Check("ec2", ok=False, sentence=asking.trouble))
     return found
+
+
+def _members(snapshot: Snapshot) -> Check:
+    """Whether a copy of a node would be refused; failover works either way."""
+    met = "the nodes have met, so a copy of one gets no address"
+    apart = "no two nodes have met yet, so each instance with the tag may get an address"
+    return Check("members", ok=True, sentence=met if snapshot.membership.members else apart)
 
 
 def _tags(snapshot: Snapshot, tagged: Tagged, now_ms: int) -> list[Check]:

@@ -41,7 +41,7 @@ def _cluster(cluster: ClusterState) -> dict[str, Any]:
         "state": cluster.state,
         "paused_until": moment(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
-        "nodes": len(snapshot.nodes) if snapshot else 0,
+        "nodes": len(snapshot.own) if snapshot else 0,
         "addresses": [_address(address) for address in cluster.addresses],
         "order": next(iter(orders), None),
         "needs": list(cluster.needs),

@@ -127,7 +127,7 @@ def status(
         ],
         "nodes": [
             _node_status(snapshot, node, now)
-            for node in sorted(snapshot.nodes.values(), key=lambda node: node.name)
+            for node in sorted(snapshot.own.values(), key=lambda node: node.name)
         ],
         "troubles": wrong,
         "sentence": "; ".join([*whole.wrong, *held_back, *places])

@@ -193,7 +193,7 @@ def _refuse_order(wish: _Wish, holder: str) -> None:
 
 def _refuse_move(case: Case, wish: _Wish) -> None:
     target, it = wish.target, named(case.address)
-    for node in case.snapshot.nodes.values():
+    for node in case.snapshot.own.values():
         if node is not target and case.claims(node):
             raise RefusedError(f"{node.name} runs the service and would take {it} back: `failover`")
     if case.address.order:

@@ -55,7 +55,7 @@ class Outcomes:
     def _look(self, snapshot: Snapshot) -> Snapshot:
         """While all nodes are silent, no report has the rules end the order."""
         now_ms = self.arbiter.clock()
-        is_heard = any(claims.is_fresh(node, now_ms) for node in snapshot.nodes.values())
+        is_heard = any(claims.is_fresh(node, now_ms) for node in snapshot.own.values())
         return snapshot if is_heard else self.arbiter.follow(snapshot)
 
     def _why(self, snapshot: Snapshot, order: Order) -> str:
@@ -78,6 +78,6 @@ def _doing(snapshot: Snapshot, resource: str, order: Order) -> str:
         return f"{name} has yet to read the order"
     if progress.state == "seen":
         return f"{name} asks its Pacemaker whether it could run {resource}"
-    states = {node.name: claims.state_on(node, resource) for node in snapshot.nodes.values()}
+    states = {node.name: claims.state_on(node, resource) for node in snapshot.own.values()}
     seen = ", ".join(f"{state} on {node}" for node, state in sorted(states.items()))
     return f"Pacemaker is moving the service to {name}: {resource} is {seen}"

@@ -243,7 +243,7 @@ def retired(case: Case, tagged: Mapping[str, Association | None]) -> bool:
     """
     if case.address.allocation_id in tagged:
         return False
-    reports = [node.report for node in case.snapshot.nodes.values() if node.report]
+    reports = [node.report for node in case.snapshot.own.values() if node.report]
     return not any(
         case.now_ms - report.said_at_ms < RETIRED_MS
         and (report.pacemaker_state != "online" or case.address.resource in report.resources)

@@ -52,7 +52,7 @@ def labels(nodes: Collection[Node]) -> dict[str, str]:
 
 def ordered(snapshot: Snapshot) -> list[Node]:
     """The nodes by name, so that none changes its place."""
-    return sorted(snapshot.nodes.values(), key=lambda node: (node.name, node.instance_id))
+    return sorted(snapshot.own.values(), key=lambda node: (node.name, node.instance_id))
 
 
 def node_view(node: Node, cases: Sequence[Case], zone: str, host: str) -> NodeView:

@@ -1,0 +1,82 @@
+"""Who belongs to a cluster: instances that have shared a Corosync membership with a member.
+
+An image carries names, tags and files, but not a live membership. Each report names the instances
+that its agent has met in one. The first members are a holder and those that it has met, so a copy
+cannot found the cluster while the original holds the address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from eip_contract.report import NodeReport
+
+from eip_arbiter.decision import claims
+from eip_arbiter.decision.membership import Membership
+from eip_arbiter.decision.snapshot import Phase, Snapshot
+
+
+def after(snapshot: Snapshot, report: NodeReport) -> Membership:
+    """The membership after a report that the snapshot has taken in."""
+    known, node = without(snapshot), report.instance_id
+    living = snapshot.nodes.keys() - _terminated(snapshot)
+    if node not in living:
+        return known
+    peers = living.intersection(report.peers) - {node}
+    holders = living.intersection(a.holder for a in snapshot.addresses.values())
+    belongs = not {node, *report.peers}.isdisjoint((*known.members, *known.joining))
+    if node in known.members or (node in holders and (belongs if known.members else peers)):
+        return _admitted(known, {node, *peers})
+    if belongs:
+        return _admitted(known, (), joining={node})
+    if known.members and _serves(snapshot, node):
+        # An operator has made a copy the original. The old nodes must not take the address back.
+        return _admitted(Membership(), holders | peers)
+    if known.members and report.corosync_cluster and node not in (*holders, *known.strangers):
+        return replace(known, strangers={**known.strangers, node: report.corosync_cluster})
+    return known
+
+
+def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
+    """The membership without terminated instances; `gone` are those that sent no event."""
+    known, ended = snapshot.membership, _terminated(snapshot).union(gone)
+    members = tuple(i for i in known.members if i not in ended)
+    if not members:
+        return Membership()
+    living = snapshot.nodes.keys() - ended
+    joining = tuple(i for i in known.joining if i in living)
+    return Membership(members, joining, {i: c for i, c in known.strangers.items() if i in living})
+
+
+def warning(snapshot: Snapshot, stranger: str) -> str:
+    """What people read about a stranger."""
+    cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers[stranger]
+    return (
+        f"{stranger} (Corosync cluster {corosync}) is tagged for {cluster} but has never met a "
+        f"member, so it gets no address. Take the tag off: `aws ec2 delete-tags --resources "
+        f"{stranger} --tags Key=eip-arbiter:cluster`. To serve from it in an emergency: "
+        f"`eip-arbiter failover {cluster} --to {stranger} --force`"
+    )
+
+
+def _admitted(
+    known: Membership, members: Collection[str], joining: Collection[str] = ()
+) -> Membership:
+    inside = {*known.members, *members}
+    waiting = {*known.joining, *joining} - inside
+    strangers = {i: c for i, c in known.strangers.items() if i not in inside | waiting}
+    return Membership(tuple(sorted(inside)), tuple(sorted(waiting)), strangers)
+
+
+def _serves(snapshot: Snapshot, instance_id: str) -> bool:
+    return any(
+        (address.holder, address.phase) == (instance_id, Phase.SETTLED)
+        and claims.state_on(snapshot.nodes[instance_id], resource) == "started"
+        for resource, address in snapshot.addresses.items()
+    ) and not any(address.order for address in snapshot.addresses.values())
+
+
+def _terminated(snapshot: Snapshot) -> set[str]:
+    nodes = snapshot.nodes.items()
+    return {i for i, node in nodes if claims.instance_goes(node) in ("shutting-down", "terminated")}

@@ -1,0 +1,127 @@
+"""Members are instances that have met: n1 and n2 have, and n3 only has the tag."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from core.harness import Cluster
+from core.local import Local
+from eip_arbiter.arbitrate import announcing
+from eip_contract.answer import STRANGER
+from eip_contract.report import ResourceState
+
+
+@pytest.fixture
+def cluster(new_cluster: Callable[..., Cluster], local: Local) -> Cluster:
+    made = new_cluster(nodes=3)
+    local.hear(made.claims("n1", lost=()))
+    local.hear(made.stands_by("n2"))
+    local.hear(made.runs("n1", peers=(made.instance("n2"),)), after_seconds=30)
+    return made
+
+
+def n3_claims(cluster: Cluster, local: Local, seconds: int, **more: Any) -> None:
+    """As a copy of n2 would: it has lost n1, and starts the resource."""
+    for second in range(seconds):
+        starts = {"eip": ResourceState("starting", 1000 * second, claim=0)}
+        report = cluster.claims("n3", resources=starts, corosync_cluster="drill", **more)
+        local.hear(replace(report, node_name="n2"), after_seconds=1)
+
+
+def terminate(cluster: Cluster, local: Local, node: str) -> None:
+    local.arbiter.on_instance_state(cluster.instance(node), "terminated", local.now_ms)
+
+
+@pytest.mark.parametrize("n1", ["is silent", "stops", "is terminated"])
+def test_a_stranger_is_refused_and_the_standby_served(
+    cluster: Cluster, local: Local, n1: str
+) -> None:
+    if n1 == "stops":
+        local.hear(cluster.stands_by("n1"))
+    if n1 == "is terminated":
+        terminate(cluster, local, "n1")
+    n3_claims(cluster, local, 14)
+    assert cluster.address.term == 1
+    assert cluster.address.answers[cluster.instance("n3")].reason == STRANGER
+    for second in range(5):
+        local.hear(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
+    assert cluster.world.holder() == "n2"
+
+
+def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
+    cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[announcing.Announcement] = []
+    monkeypatch.setattr(type(local.arbiter.announcer), "announce", lambda _, it: sent.append(it))
+    n3_claims(cluster, local, 5)
+    (sentence,) = [it.detail["sentence"] for it in sent]
+    assert sentence.startswith(f"{cluster.instance('n3')} (Corosync cluster drill)")
+    assert sentence in str(cluster.operate("doctor"))
+    assert sentence in str(cluster.aws.invoke("Operate", {"verb": "list", "limit": 10_000}).result)
+
+
+def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_its_promise(
+    cluster: Cluster, local: Local
+) -> None:
+    local.hear(cluster.runs("n1", next_report_within_ms=10_000))
+    n3_claims(cluster, local, 10, peers=(cluster.instance("n1"),))
+    assert cluster.world.holder() == "n1"
+    n3_claims(cluster, local, 14, peers=(cluster.instance("n1"),))
+    assert cluster.world.holder() == "n3"
+
+
+def test_a_replacement_that_met_only_the_standby_is_a_member(
+    cluster: Cluster, local: Local
+) -> None:
+    local.hear(cluster.stands_by("n3", corosync_cluster="web"))
+    local.hear(cluster.stands_by("n2", peers=(cluster.instance("n3"),)))
+    assert not cluster.snapshot.membership.strangers
+    n3_claims(cluster, local, 5)
+    assert cluster.world.holder() == "n3"
+
+
+def test_the_cluster_begins_again_when_all_members_are_terminated(
+    cluster: Cluster, local: Local
+) -> None:
+    n3_claims(cluster, local, 4)
+    terminate(cluster, local, "n1")
+    terminate(cluster, local, "n2")
+    n3_claims(cluster, local, 1)
+    assert cluster.world.holder() == "n3"
+
+
+def test_a_new_node_has_ec2_asked_about_members_that_went_without_an_event(
+    cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inventory, n3 = local.arbiter.inventory, cluster.instance("n3")
+    left = {n3: inventory.node(n3)}
+    monkeypatch.setattr(type(inventory), "node", lambda _, instance: left.get(instance))
+    local.wait(60)
+    n3_claims(cluster, local, 5)
+    assert cluster.world.holder() == "n3"
+
+
+def test_members_that_lose_their_tags_do_not_open_the_cluster(
+    cluster: Cluster, local: Local
+) -> None:
+    both = [cluster.instance("n1"), cluster.instance("n2")]
+    ec2 = cluster.aws.client("ec2", "lab")
+    ec2.delete_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster"}])
+    local.arbiter.registry.agree_nodes(cluster.snapshot, {})
+    n3_claims(cluster, local, 14)
+    assert cluster.world.holder() == "n1"
+
+
+def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) -> None:
+    n3_claims(cluster, local, 1)
+    local.order(cluster, cluster.instance("n3"), force=True)
+    n3_claims(cluster, local, 2)
+    for _ in range(2):
+        local.hear(cluster.runs("n3"), after_seconds=2)
+    for second in range(14):
+        local.hear(cluster.claims("n1", lost=("n3",), for_ms=1000 * second), after_seconds=1)
+    assert cluster.world.holder() == "n3"
+    assert cluster.snapshot.membership.members == (cluster.instance("n3"),)
