@@ -10,6 +10,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate import announcing
+from eip_arbiter.fleet import checks
 from eip_contract.answer import STRANGER
 from eip_contract.report import ResourceState
 
@@ -60,7 +61,7 @@ def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
     (sentence,) = [it.detail["sentence"] for it in sent]
     assert sentence.startswith(f"{cluster.instance('n3')} (Corosync cluster drill)")
     assert sentence in str(cluster.operate("doctor"))
-    assert sentence in str(cluster.aws.invoke("Operate", {"verb": "list", "limit": 10_000}).result)
+    assert sentence in checks.of_nodes(cluster.snapshot, local.now_ms), "as `list` has it"
 
 
 def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_its_promise(
