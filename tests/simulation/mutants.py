@@ -16,6 +16,8 @@ import multiprocessing
 from collections.abc import Iterator
 from pathlib import Path
 
+from eip_arbiter.decision.transition import InvariantViolatedError
+
 from simulation import (
     mutant,
     planted_aimed,  # noqa: F401 - adds its own to the list, as the next ones do
@@ -24,7 +26,9 @@ from simulation import (
     planted_routes,  # noqa: F401
     planted_rules,  # noqa: F401
     planted_unkind,  # noqa: F401
+    shims,
 )
+from simulation.scenes import SCENES
 from simulation.setup import make_setup
 from simulation.shrink import broken
 from simulation.world import run
@@ -50,15 +54,33 @@ def planted(name: str) -> Iterator[None]:
             setattr(owner, attribute, value)
 
 
-def catch(job: tuple[str, int]) -> tuple[str, int, set[str]]:
-    """Runs one seed with one bug; returns what broke, or the error that stopped it."""
-    name, seed = job
-    with planted(name) if name else contextlib.nullcontext():
-        setup = make_setup(seed)
+def play(name: str, seed: int) -> set[str]:
+    """What breaks in a seed of this bug's scene, or of random faults if it has none."""
+    if name not in SCENES:
+        return broken(run(make_setup(seed)).violations)
+    try:
+        with shims.installed():
+            SCENES[name](seed)
+    except AssertionError as error:
+        return broken([str(error)]) if " s: " in str(error) else {str(error)}
+    return set()
+
+
+def catch(name: str, seed: int) -> set[str]:
+    """What a bug breaks in a seed that passes without it.
+
+    A crash catches nothing, since a patch that no longer fits the code crashes too. It is raised,
+    or left out where an operator got it for an answer.
+    """
+    with planted(name):
         try:
-            return name, seed, broken(run(setup).violations)
-        except Exception as error:  # noqa: BLE001 - an assertion of the shipped code caught it
-            return name, seed, {type(error).__name__}
+            problems = play(name, seed) - {"operator_is_answered"}
+        except InvariantViolatedError:
+            problems = {"the arbiter's own check"}
+        except Exception as error:
+            error.add_note(f"with {name}, seed {seed}: does its patch still fit the code?")
+            raise
+    return problems if problems and not play(name, seed) else set()
 
 
 def caught_by() -> dict[str, list[int]]:
@@ -73,10 +95,8 @@ def chase(job: tuple[str, int, int]) -> tuple[str, int, dict[int, set[str]]]:
     hits: dict[int, set[str]] = {}
     likely_first = dict.fromkeys([*caught_by().get(name, ()), *range(first, first + seeds)])
     for number, seed in enumerate(likely_first, 1):
-        problems = catch((name, seed))[2]
-        # What breaks without the bug as well is not the bug's doing.
-        if problems and (new := problems - catch(("", seed))[2]):
-            hits[seed] = new
+        if problems := catch(name, seed):
+            hits[seed] = problems
         if len(hits) >= AT_LEAST:
             return name, number, hits
     return name, seeds, hits
@@ -90,7 +110,10 @@ def hunt(seeds: int, first: int, jobs: int, only: str) -> int:
         for name, tried, hits in pool.imap_unordered(chase, work):
             by = ", ".join(sorted({problem for found in hits.values() for problem in found}))
             which = ", ".join(map(str, hits)) or "none"
-            print(f"{name}: caught by {len(hits)} of {tried} seeds ({which}) {by}", flush=True)
+            where = f" of the scene {SCENES[name].__name__}" if name in SCENES else ""
+            print(
+                f"{name}: caught by {len(hits)} of {tried} seeds{where} ({which}) {by}", flush=True
+            )
             known[name] = sorted(hits)
             if len(hits) < AT_LEAST:
                 missed.append(name)
@@ -98,6 +121,8 @@ def hunt(seeds: int, first: int, jobs: int, only: str) -> int:
     CAUGHT_BY.write_text("\n".join(sorted(rows)) + "\n")
     found = len(work) - len(missed)
     print(f"{found} of {len(work)} planted bugs caught by at least {AT_LEAST} seeds")
+    staged = sum(name in SCENES and name not in missed for name, _, _ in work)
+    print(f"{found - staged} by random faults, {staged} by a scene")
     if missed:
         print("NOT CAUGHT: " + ", ".join(sorted(missed)))
     return bool(missed)

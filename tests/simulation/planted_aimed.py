@@ -12,6 +12,7 @@ from typing import Any
 from eip_agent.conclude import view
 from eip_agent.observe import watchers
 from eip_agent.observe.watchers import Watchers
+from eip_agent.remember.board import Board
 from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitrate.arbitration import Arbiter
@@ -101,7 +102,13 @@ def offline_goes_on_to_stand() -> list[Patch]:
         stands = offline and now - before.pacemaker_at < self._stands_seconds
         return stands or bool(original(self, before, now))
 
-    return [(Watchers, "_stands", stands)]
+    def know(self: Board, **facts: Any) -> None:
+        if "corosync_gone" in facts:  # the news that it is back would end that view as well
+            del facts["pacemaker"]
+        take_in(self, **facts)
+
+    take_in = Board.know
+    return [(Watchers, "_stands", stands), (Board, "know", know)]
 
 
 @mutant

@@ -66,9 +66,9 @@ def settle_without_term() -> list[Patch]:
 def settle_overwrites() -> list[Patch]:
     """A settlement writes the whole address as it was read, with its term and holder."""
 
-    def settle(self: MemoryStore, snapshot: Snapshot, address: Address) -> Any:
+    def settle(self: MemoryStore, snapshot: Snapshot, address: Address, told: Any = ()) -> Any:
         now = self.read(snapshot.cluster_id)
-        return self._put_address(now or snapshot, address)
+        return self._put_address(now or snapshot, address, None, told)
 
     return [(MemoryStore, "settle", settle)]
 

@@ -20,13 +20,13 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision import case as case_module
 from eip_arbiter.decision import claims, orders, rules
+from eip_arbiter.decision.answers import answered
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Grant, Note
+from eip_arbiter.decision.outcome import Grant, Keep, Note
 from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.operate import orders as verbs
 from eip_arbiter.operate import pausing, requests
 from eip_arbiter.operate.requests import RefusedError
-from eip_contract.answer import SPLIT, Answer
 
 from simulation import acts_cluster
 from simulation.mutant import Patch, cached, mutant
@@ -190,16 +190,18 @@ def refusals_are_not_remembered() -> list[Patch]:
 
 @mutant
 def split_brain_is_told_each_time() -> list[Patch]:
-    """Each claim against a holder that answers is a notice of its own."""
+    """Each claim against a holder that answers is announced, and a line of the history."""
 
     def forgetful(self: Arbiter, snapshot: Snapshot, address: Any, change: Any) -> Snapshot:
         return original(self, snapshot, dataclasses.replace(address, answers={}), change)
 
     def split_brain(case: Case) -> Any:
-        if case.claimant is None or not case.holder_answers:
+        keep = rules.r072_split_brain(case)
+        if not isinstance(keep, Keep):
             return None
-        answers = {case.claimant.instance_id: Answer(SPLIT)}
-        return Note("R072", "a split-brain", case.rested_on, answers, case.address.order)
+        told = answered(case, keep)
+        answers = told.answers if isinstance(told, Note) else case.address.answers
+        return Note("R072", keep.sentence, case.rested_on, answers, case.address.order)
 
     original = Arbiter.commit
     return [*replaced("r072", split_brain), (Arbiter, "commit", forgetful)]

@@ -1,63 +1,17 @@
-"""Planted bugs that chance meets once in many thousand seeds: each has a scene of its own here."""
+"""Schedules of faults that chance meets once in many thousand seeds."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from simulation.faults import Fault
-from simulation.mutants import planted
+from simulation.mutants import planted, play
 from simulation.overlay import Overlay
-from simulation.setup import Setup
+from simulation.scenes import SCENES
+from simulation.stage import says, scene
 from simulation.world import run
-
-
-def scene(
-    seed: int,
-    calm_from: float,
-    *faults: Fault,
-    public_ways: bool = False,
-    overlay: Overlay | None = None,
-) -> Setup:
-    """Three nodes, of which the seed decides all that the faults do not."""
-    return Setup(
-        *(seed, (3,), 1, 1.0, False, {}, faults),
-        serial=False,
-        calm_from=calm_from,
-        public_ways=public_ways,
-        overlay=overlay,
-    )
-
-
-def breaks(setup: Setup, bug: str) -> bool:
-    """Whether a bug breaks what is whole without it."""
-    assert not run(setup).violations
-    with planted(bug):
-        return bool(run(setup).violations)
-
-
-def says(setup: Setup, line: str) -> bool:
-    """Whether a line ends one of the timeline's, of a run that breaks nothing."""
-    result = run(setup, keep_timeline=True)
-    assert not result.violations
-    return any(said.endswith(line) for said in result.timeline)
-
-
-def test_a_copy_that_a_person_gave_the_address_to_outlasts_the_grants_of_before_the_outage() -> (
-    None
-):
-    """n3, cut off meanwhile, knows of the first term only; the state knows of n2's second one."""
-    by_hand = scene(
-        *(1, 112.0),
-        Fault("cut_aws", 35.0, 50.0, 0, 2, 0.5),
-        Fault("holder_dies", 42.0, 60.0, 0, 0, 0.9),
-        Fault("dynamodb_outage", 50.0, 38.0, 0, 0, 0.99),
-        Fault("holder_dies", 51.5, 60.0, 0, 0, 0.9),
-        Fault("drift", 62.0, 0.0, 0, 2, 0.9),
-    )
-    assert says(by_hand, "c1/n3: start eip -> 0")
-    assert not says(by_hand, "c1/n3: stop eip -> 0")
-    with planted("terms_of_before_an_outage_count"):
-        assert says(by_hand, "c1/n3: stop eip -> 0")
 
 
 def test_a_table_that_ec2_refuses_keeps_no_service_from_starting_where_the_others_lead() -> None:
@@ -92,7 +46,9 @@ def test_what_a_crashed_pacemaker_has_yet_to_look_at_is_not_given_up() -> None:
         Fault("cut_aws", 45.0, 30.0, 0, 2, 0.5),
         Fault("kill_pacemaker", 50.0, 1.5, 0, 0, 0.5),
     )
-    assert breaks(crashed, "unprobed_counts_as_stopped")
+    assert not run(crashed).violations
+    with planted("unprobed_counts_as_stopped"):
+        assert run(crashed).violations
 
 
 def test_a_holder_whose_pacemaker_starts_again_is_not_cut_off() -> None:
@@ -100,11 +56,6 @@ def test_a_holder_whose_pacemaker_starts_again_is_not_cut_off() -> None:
     assert says(crashed, "c1/n2: start eip -> 1")
 
 
-def test_a_holder_whose_way_to_aws_its_own_move_has_cut_is_not_taken_for_dead() -> None:
-    """The first holder dies, and the second one is cut off from its peer while it cannot speak."""
-    died = Fault("holder_dies", 40.0, 70.0, 0, 0, 0.9)
-    mute = (
-        scene(seed, 112.0, died, Fault("partition", 44.0, 30.0, 0, 2, 0.2), public_ways=True)
-        for seed in (1, 23, 54)
-    )
-    assert any(breaks(setup, "new_holder_has_a_way") for setup in mute)
+@pytest.mark.parametrize("bug", SCENES)
+def test_the_shipped_code_passes_the_scene_of_a_planted_bug(bug: str) -> None:
+    assert not play(bug, 1) | play(bug, 2)

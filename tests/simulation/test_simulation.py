@@ -63,5 +63,6 @@ def test_a_seed_is_the_same_in_another_process() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("name", [mutant.name for mutant in MUTANTS])
 def test_a_planted_bug_is_caught(name: str) -> None:
+    """By a seed, of its scene if it has one, that passes without the bug."""
     seeds = caught_by().get(name, ())
-    assert any(catch((name, seed))[2] for seed in seeds), "`make sim-mutants` looks for other seeds"
+    assert any(catch(name, seed) for seed in seeds), "`make sim-mutants` looks for other seeds"

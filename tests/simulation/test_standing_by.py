@@ -4,54 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
 from simulation import operators, shims, truth
-from simulation.acts import cut_pairs
 from simulation.configuration import Configuration
 from simulation.node import Node
 from simulation.overlay import Overlay
-from simulation.setup import lasting_setup
-from simulation.standing_by import serves
-from simulation.world import World
-
-
-class Stage:
-    """A cluster that has been calm for a minute. Nothing happens but what a test does."""
-
-    def __init__(self, seed: int, nodes: int = 2, *, group: bool = False, **more: Any) -> None:
-        calm = replace(lasting_setup(seed), faults=(), calm_from=1e9, stops_without_quorum=False)
-        more.setdefault("addresses", 1 + group)
-        self.world = World(replace(calm, sizes=(nodes,), group=group, **more))
-        self.world.begin()
-        self.cluster, self.ec2 = self.world.clusters[0], self.world.region.ec2
-        self.unserved(60)
-        self.active, *self.others = sorted(self.cluster.nodes, key=lambda n: not self.serves(n))
-
-    def serves(self, node: Node) -> bool:
-        return serves(self.world.watch, node)
-
-    def unserved(self, seconds: float) -> float:
-        """Lets time pass; returns for how many seconds of it nobody served."""
-        down = 0.0
-        for _ in range(int(2 * seconds)):
-            self.world.loop.run_until(self.world.loop.now + 0.5)
-            down += 0.5 * (not any(map(self.serves, self.cluster.nodes)))
-        assert not self.world.watch.violations
-        return down
-
-    def cut(self) -> None:
-        cut_pairs(self.cluster, [(self.active.name, other.name) for other in self.others])
-
-    def standby(self, change: int = 1) -> None:
-        self.cluster.pacemaker.configuration.standby[self.active.name] += change
-        self.cluster.pacemaker.configured()
-
-    @property
-    def term(self) -> int:
-        return truth.address_of(self.world.watch, self.cluster.cluster_id, "eip").term
+from simulation.stage import Stage
 
 
 @pytest.fixture(params=[1, 2])
@@ -238,16 +198,6 @@ def test_a_tag_that_was_just_removed_keeps_no_node_from_serving(seed: int) -> No
     instances[other.instance_id] = plain
     stage.standby()
     assert stage.unserved(30) <= 10
-
-
-def test_a_pause_between_two_grants_does_not_part_a_group(seed: int) -> None:
-    stage = Stage(seed, group=True)
-    term, loop = stage.term, stage.world.loop
-    stage.cluster.pacemaker.stop(stage.active.peer)
-    while stage.term == term and loop.now < 80:
-        loop.run_until(loop.now + 0.01)
-    stage.world.operator_pause(stage.cluster)
-    assert stage.unserved(30) <= 15
 
 
 def test_an_order_in_a_pause_takes_the_group_from_a_holder_without_pacemaker(seed: int) -> None:

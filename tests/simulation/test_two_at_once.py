@@ -11,7 +11,8 @@ import pytest
 from simulation import operators
 from simulation.node import Node
 from simulation.overlay import Overlay
-from simulation.test_standing_by import Stage, seed
+from simulation.stage import Stage
+from simulation.test_standing_by import seed
 
 __all__ = ["seed"]
 
