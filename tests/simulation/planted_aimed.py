@@ -17,8 +17,8 @@ from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import MOST_DOUBLINGS, Case
-from eip_arbiter.decision.policy import DRIFT_RULE
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.policy import DRIFT_RULE, MOST_DOUBLINGS
 
 from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant

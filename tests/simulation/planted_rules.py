@@ -10,8 +10,9 @@ from typing import Any
 import eip_arbiter.decision as decision_package
 from eip_arbiter.arbitrate import arbitration
 from eip_arbiter.decision import claims, orders, rules
-from eip_arbiter.decision.case import REAL_QUORUM, Case
+from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Keep
+from eip_arbiter.decision.policy import REAL_QUORUM
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.operate import orders as verbs
 

@@ -14,9 +14,9 @@ from eip_contract.answer import Answer
 from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import REAL_QUORUM, Case
+from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Keep, Note
-from eip_arbiter.decision.policy import PROMISE_SLACK_MS
+from eip_arbiter.decision.policy import PROMISE_SLACK_MS, REAL_QUORUM
 from eip_arbiter.decision.snapshot import LastReport, Node, Phase
 
 RESTART_MS, SILENT_MS = 4_000, 10_000

@@ -11,12 +11,8 @@ from functools import cached_property
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
-from eip_arbiter.decision.policy import PROMISE_SLACK_MS, Policy
+from eip_arbiter.decision.policy import MOST_DOUBLINGS, PROMISE_SLACK_MS, REAL_QUORUM, Policy
 from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
-
-REAL_QUORUM = ("majority", "device")
-"""Where quorum means that no other side has it; in `two_node` both halves have it."""
-MOST_DOUBLINGS = 4
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,9 @@ DRIFT_RULE = "R080"
 """Putting drift right is no move to another node, but one too many is as bad."""
 BY_HAND = "move"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
+REAL_QUORUM = ("majority", "device")
+"""Where quorum means that no other side has it; in `two_node` both halves have it."""
+MOST_DOUBLINGS = 4
 FRESH_FACTOR = 2
 FRESH_SLACK_MS = 2_000
 PROMISE_SLACK_MS = 1_000
