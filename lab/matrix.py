@@ -24,7 +24,7 @@ from lab.cluster import enclosure
 from lab.site import ROOT
 
 RELEASES = ("bookworm", "trixie", "sid")
-FOLDER = Path("/var/tmp/eip-arbiter-matrix")  # noqa: S108 - some hundred MB, to be kept
+FOLDER = Path("/var/cache/eip-arbiter-matrix")  # some hundred MB, to be kept
 PROJECT = "srv/project"
 PACKAGES = "ca-certificates,make,python3,python3-venv,iputils-ping,procps,systemd"
 _NAMESPACES = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")

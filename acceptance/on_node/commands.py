@@ -6,7 +6,7 @@ import base64
 from pathlib import Path
 
 _PROBE = Path(__file__).with_name("probe.py").read_bytes()
-_FOLDER = "folder=${EIP_ACCEPTANCE_DIR:-/var/tmp}"
+_FOLDER = "folder=${EIP_ACCEPTANCE_DIR:-/root}"
 _RUN = 'python3 -BIS "$folder/eip-acceptance.py"'
 
 LIST_CLUSTER = "crm_mon -1 --output-as=xml"

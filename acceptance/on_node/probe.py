@@ -25,7 +25,7 @@ from typing import Any
 sys.path[:0] = os.environ.get("EIP_AGENT_LIBRARY", "/usr/lib/eip-agent").split(os.pathsep)
 
 EVERY_SECONDS, METADATA_EVERY_SECONDS, PAGE_EVERY_SECONDS = 0.5, 0.25, 0.1
-FOLDER = Path(os.environ.get("EIP_ACCEPTANCE_DIR", "/var/tmp"))  # noqa: S108 - root's own file
+FOLDER = Path(os.environ.get("EIP_ACCEPTANCE_DIR", "/root"))
 SETTINGS = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
 
 

@@ -14,7 +14,7 @@ set -eu
 umask 022 # the user data has a stricter one
 
 SETTINGS=/etc/eip-classic.conf
-PACKAGE=/var/tmp/eip-agent.deb
+PACKAGE=/var/cache/eip-agent/eip-agent.deb
 AGENT_CONF=/etc/eip-agent/eip-agent.conf
 PAGE=/var/lib/eip-classic-page
 PAGE_UNIT=/etc/systemd/system/eip-classic-page.service
@@ -147,7 +147,7 @@ UNIT
 
 # Writes its input to a file, whole or not at all: write FILE MODE
 write() {
-    cat > "$1.new"
+    (umask 077 && cat > "$1.new") # whoever opens it before the chmod could read the key later
     [ -s "$1.new" ] || fail "nothing to write to $1"
     chmod "$2" "$1.new"
     mv "$1.new" "$1"

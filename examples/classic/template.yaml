@@ -344,6 +344,7 @@ Resources:
                 # The first boot: the agent's package brings the bootstrap along that does the rest.
                 set -eu
                 umask 077
+                mkdir -p /var/cache/eip-agent
                 cat > /etc/eip-classic.conf <<'SETTINGS'
                 cluster_id='${ClusterId}'
                 first_address='${FirstNodeAddress}'
@@ -356,12 +357,12 @@ Resources:
                 export DEBIAN_FRONTEND=noninteractive
                 # The way to the internet may take a while longer than the boot.
                 command -v curl || until apt-get update && apt-get install -y curl; do sleep 10; done${CommandAgent}
-                package=/var/tmp/eip-agent.deb
+                package=/var/cache/eip-agent/eip-agent.deb
                 curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$package" '${AgentPackageUrl}'
                 echo "${AgentPackageSha256}  $package" | sha256sum --check
                 dpkg-deb --fsys-tarfile "$package" |
-                    tar -x -C /var/tmp --strip-components 4 ./usr/lib/eip-agent/classic-bootstrap
-                sh /var/tmp/classic-bootstrap all
+                    tar -x -C /var/cache/eip-agent --strip-components 4 ./usr/lib/eip-agent/classic-bootstrap
+                sh /var/cache/eip-agent/classic-bootstrap all
               - Bus: {"Fn::ImportValue": !Sub "${ArbiterStack}-BusName"}
                 Table: {"Fn::ImportValue": !Sub "${ArbiterStack}-TableName"}
                 FunctionUrl: {"Fn::ImportValue": !Sub "${ArbiterStack}-FunctionUrl"}
@@ -377,9 +378,9 @@ Resources:
                   - HasSystemsManager
                   - !Sub |2-
 
-                    curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o /var/tmp/ssm-agent.deb \
+                    curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o /var/cache/eip-agent/ssm-agent.deb \
                         "https://s3.${AWS::Region}.${AWS::URLSuffix}/amazon-ssm-${AWS::Region}/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb"
-                    dpkg --install /var/tmp/ssm-agent.deb
+                    dpkg --install /var/cache/eip-agent/ssm-agent.deb
                   - ""
 
   FirstNode:

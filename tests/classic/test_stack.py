@@ -181,7 +181,7 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     without = user_data(classic)
     assert "ssm" not in without
     # Another text would ask for other nodes where the stack is updated.
-    assert "do sleep 10; done\npackage=/var/tmp/eip-agent.deb\n" in without
+    assert "do sleep 10; done\npackage=/var/cache/eip-agent/eip-agent.deb\n" in without
     other = deploy_beside(
         classic.aws.site,
         TEMPLATE,
@@ -194,5 +194,5 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     subprocess.run(["sh", "-n"], input=text, text=True, check=True, timeout=10)
     package = "https://s3.eu-central-1.amazonaws.com/amazon-ssm-eu-central-1/latest/debian_"
     assert package in text
-    installed = text.index("dpkg --install /var/tmp/ssm-agent.deb")
+    installed = text.index("dpkg --install /var/cache/eip-agent/ssm-agent.deb")
     assert text.index("apt-get install -y curl") < installed < text.index("classic-bootstrap all")

@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(180)]
 ADDRESSES = {"n1": "10.0.0.10", "n2": "10.0.1.10"}
 PACKAGES_PORT = 8081
 BOOTSTRAP = "/usr/lib/eip-agent/classic-bootstrap"
-COPY = "/var/tmp/classic-bootstrap"  # noqa: S108 - on the node's own disk
+COPY = "/var/cache/eip-agent/classic-bootstrap"
 SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent eip-classic-page"
 BEGINS = "classic-bootstrap: "
 

@@ -190,6 +190,14 @@ def test_it_installs_and_configures_all_and_the_second_run_changes_nothing(
     }  # fmt: skip
 
 
+def test_no_user_can_swap_the_package_that_root_installs(machine: Booted) -> None:
+    found = machine.run("find", "/var", "-name", "eip-agent_1.0.0_all.deb").stdout
+    (copy,) = map(Path, found.split())
+    for path in (copy, *copy.parents):
+        owner, mode = machine.run("stat", "--format=%u %a", str(path)).stdout.split()
+        assert (owner, int(mode, 8) & 0o022) == ("0", 0), path
+
+
 def test_the_metadata_service_is_closed_only_if_asked(machine: Booted, ansible: Path) -> None:
     """The test before did not ask: programs of the user's may use the instance's role."""
     guard = "eip-metadata-guard"

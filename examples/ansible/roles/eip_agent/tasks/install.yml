@@ -1,8 +1,20 @@
 ---
+# In a folder that others write, such as /var/tmp, any user could swap the package before root installs it.
+- name: Make a folder that only root writes
+  ansible.builtin.file:
+    path: "{{ eip_agent_folder }}"
+    state: directory
+    owner: root
+    group: root
+    mode: "0755"
+  when: eip_agent_files != []
+
 - name: Copy the package, and the key that signed it
   ansible.builtin.copy:
     src: "{{ item }}"
-    dest: "/var/tmp/{{ item | basename }}"
+    dest: "{{ eip_agent_folder }}/{{ item | basename }}"
+    owner: root
+    group: root
     mode: "0644"
   loop: "{{ eip_agent_files }}"
   register: eip_agent_copy
@@ -17,7 +29,7 @@
   block:
     - name: Trust the key that signed the package
       ansible.builtin.rpm_key:
-        key: "/var/tmp/{{ eip_agent_package_key | basename }}"
+        key: "{{ eip_agent_folder }}/{{ eip_agent_package_key | basename }}"
       when: eip_agent_package_key != '' and ansible_facts['os_family'] != 'Debian'
 
     - name: Install the package from a file on Debian and Ubuntu
