@@ -206,6 +206,7 @@ class _Handler(BaseHTTPRequestHandler):
             f"{base}network/interfaces/macs/": "02:00:00:00:00:01/",
             f"{base}network/interfaces/macs/02:00:00:00:00:01/public-ipv4s": ips,
             f"{base}network/interfaces/macs/02:00:00:00:00:01/local-ipv4s": "10.0.0.10\n10.0.0.11",
+            f"{base}network/interfaces/macs/02:00:00:00:00:01/interface-id": f"eni-{ME[2:]}",
             f"{base}services/domain": "amazonaws.com",
             f"{base}iam/security-credentials/": "node",
             f"{base}iam/security-credentials/node": json.dumps(keys),

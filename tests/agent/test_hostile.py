@@ -22,7 +22,7 @@ from agent.conclude.test_view import report
 from agent.fakes import ME, FakeNode, wait_until
 from agent.hostile import KINDS, Attack, dripping, endless, whole
 from eip_agent.__main__ import EX_SOFTWARE, _die, say
-from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.calls.aws import Clock
 from eip_agent.calls.channel import Channel, ExchangeError
 from eip_agent.calls.exchange import Exchange
@@ -182,8 +182,12 @@ def test_whoever_asks_for_the_status_waits_for_no_answer_without_an_end(
     tmp_path: Path, parts: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("eip_agent.answer.client._ANSWER_SECONDS", 1.0)
-    with planted(tmp_path / "s", parts()), pytest.raises(NoAnswerError):
-        ask_status(str(tmp_path / "s"))
+    with (
+        planted(tmp_path / "s", parts()),
+        pytest.raises(NoAnswerError),
+        answer_to("status", str(tmp_path / "s")),
+    ):
+        pass
 
 
 def test_a_number_without_an_end_is_an_unreadable_answer(node: FakeNode) -> None:

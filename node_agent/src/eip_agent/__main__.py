@@ -19,7 +19,7 @@ from typing import Any, Callable
 
 from eip_agent import __version__
 from eip_agent.agent import Agent
-from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.client import NoAnswerError
 from eip_agent.calls.aws import Credentials
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.outcome import Outcome
@@ -56,11 +56,24 @@ def main() -> int:
         lines = f"eip-agent: {error}".splitlines()
         sys.stderr.write("".join(f"{prefix(LOG_ERR)}{line}\n" for line in lines))
         return EX_CONFIG
-    if arguments.command == "break-glass":
-        from eip_agent.doctor.break_glass import break_glass, moved  # noqa: PLC0415 - as above
+    return run(settings) if arguments.command == "run" else _show(settings, arguments)
 
-        return moved(settings) if arguments.moved else break_glass(settings, as_json=arguments.json)
-    return run(settings) if arguments.command == "run" else status(settings, arguments.json)
+
+def _show(settings: Settings, arguments: argparse.Namespace) -> int:
+    """Prints the page of `status` or `break-glass`, or why there is none."""
+    from eip_agent.answer import shown  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.doctor.break_glass import break_glass, moved  # noqa: PLC0415
+
+    try:
+        if arguments.command == "status":
+            page = shown.status(settings.socket, as_json=arguments.json)
+        else:
+            page = moved(settings) if arguments.moved else break_glass(settings, arguments.json)
+    except NoAnswerError as error:
+        sys.stderr.write("eip-agent: " + "\n".join(map(shown.printable, error.args)) + "\n")
+        return EX_UNAVAILABLE
+    sys.stdout.write(f"{page}\n")
+    return 0
 
 
 def say(sentence: str, *, priority: int = LOG_INFO, **fields: object) -> None:
@@ -205,20 +218,6 @@ def notify(state: str) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.connect("\0" + path[1:] if path.startswith("@") else path)
         channel.sendall(state.encode())
-
-
-def status(settings: Settings, as_json: bool) -> int:
-    """Asks the running agent and prints what it says."""
-    try:
-        answer = ask_status(settings.socket)
-    except NoAnswerError as error:
-        sys.stderr.write(f"eip-agent: {error}\n")
-        return EX_UNAVAILABLE
-    from eip_agent.answer.shown import status_page  # noqa: PLC0415 - the service needs none of it
-
-    now_epoch_ms = int(time.time() * 1000)
-    print(json.dumps(answer, indent=2) if as_json else status_page(answer, now_epoch_ms))  # noqa: T201
-    return 0
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from eip_contract.report import MAX_RESOURCES
 DEFAULT_PATH = "/etc/eip-agent/eip-agent.conf"
 SECTION = "agent"
 ENVIRONMENT_PREFIX = "EIP_AGENT_"
-_REGION = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
+REGION = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
 _DOMAIN = re.compile(r"[a-z0-9-]+(\.[a-z0-9-]+)+\Z", re.ASCII)
 _ENDPOINTS = ("auto", "ipv4", "dualstack")
 _BUS = re.compile(r"(arn:[a-z-]+:events:[a-z0-9-]+:[0-9]{12}:event-bus/)?[A-Za-z0-9._/-]{1,256}\Z")
@@ -220,7 +220,7 @@ def _misspelt(s: Settings) -> list[str]:
         "bus": (_BUS.match, "the name or the ARN of an event bus"),
         "table": (_TABLE.match, "the name of a DynamoDB table"),
         "node_name": (NAME.match, _A_NAME),
-        "region": (_REGION.match, "the name of a region such as eu-central-1"),
+        "region": (REGION.match, "the name of a region such as eu-central-1"),
         "domain": (_DOMAIN.match, "a domain such as amazonaws.com"),
         "endpoints": (_ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}"),
         "function_url": (_URL.match, f"{_AN_URL}, nor {NO_URL}"),

@@ -10,6 +10,9 @@ import json
 import re
 from typing import Any
 
+MALFORMED = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError)
+"""What code raises when it reads a document that has another shape than it expects."""
+
 _MOST_NESTED = 64
 _MARKS = re.compile(r'\\.|["\[\]{}]', re.DOTALL)
 

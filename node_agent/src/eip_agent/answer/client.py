@@ -1,54 +1,65 @@
-"""Asks the running agent over its socket, for the command line."""
+"""Asks the running agent over its socket. Root asks, and trusts neither the path nor the answer."""
 
 from __future__ import annotations
 
+import contextlib
+import os
 import socket
+from collections.abc import Iterator
 from typing import Any
 
-from eip_contract.document import read_object
+from eip_contract.document import MALFORMED, read_object
+from eip_contract.fields import MAX_COUNTER
 
 from eip_agent.answer.line import read_line
 
 _ANSWER_SECONDS = 5.0
 _MOST_BYTES = 1024 * 1024
+_COUNTERS = ("incarnation", "seq", "observed_at_ms")
 
 
 class NoAnswerError(Exception):
-    """The agent did not say anything usable; `refused` tells that we may not ask."""
+    """Nothing usable came from the agent; `refused` tells that we may not ask."""
 
-    def __init__(self, message: str, *, refused: bool) -> None:
-        super().__init__(message)
+    def __init__(self, *lines: str, refused: bool = False) -> None:
+        super().__init__(*lines)
         self.refused = refused
 
 
-def ask_status(path: str) -> dict[str, Any]:
-    """Everything that the agent behind this socket says of itself.
+@contextlib.contextmanager
+def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
+    """The answer of the agent behind this socket, for a block that reads it.
 
     Raises:
-        NoAnswerError: no agent answers there, or it does not answer us.
+        NoAnswerError: no agent answers us there, or the block cannot read the answer.
     """
-    return _ask(path, b'{"op":"status"}\n')
-
-
-def tell_moved(path: str) -> list[str]:
-    """Tells the agent that EC2 has moved the routes; returns the resources whose start waited.
-
-    Raises:
-        NoAnswerError: as `ask_status`.
-    """
-    return list(_ask(path, b'{"op":"moved"}\n')["resources"])
-
-
-def _ask(path: str, request: bytes) -> dict[str, Any]:
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as channel:
-            channel.settimeout(_ANSWER_SECONDS)
-            channel.connect(path)
-            channel.sendall(request)
-            answer = read_object(read_line(channel, _ANSWER_SECONDS, _MOST_BYTES))
+        answer = read_object(_ask(operation, path))
     except (OSError, ValueError) as error:
         refused = isinstance(error, PermissionError)
         raise NoAnswerError(f"no agent answers on {path} ({error})", refused=refused) from error
     if answer.get("outcome") != "ok":
-        raise NoAnswerError(f"the agent on {path} says: {answer.get('reason')}", refused=True)
-    return answer
+        raise NoAnswerError(
+            f"the agent on {path} says: {answer.get('reason')!s:.200}", refused=True
+        )
+    unreadable = NoAnswerError(f"the answer on {path} cannot be read")
+    try:
+        report = answer.get("report")
+        if report and not all(0 <= report[name] <= MAX_COUNTER for name in _COUNTERS):
+            raise unreadable
+        yield answer
+    except MALFORMED as error:
+        raise unreadable from error
+
+
+def _ask(operation: str, path: str) -> bytes:
+    # `connect` would follow a link to any socket that only root may reach.
+    held = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as channel:
+            channel.settimeout(_ANSWER_SECONDS)
+            channel.connect(f"/proc/self/fd/{held}")
+            channel.sendall(f'{{"op":"{operation}"}}\n'.encode())
+            return read_line(channel, _ANSWER_SECONDS, _MOST_BYTES)
+    finally:
+        os.close(held)

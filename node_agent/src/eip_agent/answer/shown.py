@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import json
+import time
 from collections.abc import Mapping
 from typing import Any
 
+from eip_agent.answer.client import answer_to
 from eip_agent.answer.troubles import troubles
 
 _INDENT = " " * 13
 
 
-def status_page(answer: Mapping[str, Any], now_epoch_ms: int) -> str:
+def status(path: str, *, as_json: bool) -> str:
+    """What the agent behind this socket says of itself."""
+    with answer_to("status", path) as answer:
+        return json.dumps(answer, indent=2) if as_json else status_page(answer, time.time() * 1000)
+
+
+def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
     """The lines of `eip-agent status`; text of other machines loses what a terminal would obey."""
     report = answer["report"]
     lines = [f"agent        version {answer['version']}", *_wrong(answer)]
@@ -38,7 +47,7 @@ def _sees(report: Mapping[str, Any]) -> list[str]:
     return [*lines, f"{_INDENT}public addresses here: {here}"]
 
 
-def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: int) -> list[str]:
+def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
     """What EventBridge took: that alone was said."""
     taken = answer.get("taken")
     if taken:

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from eip_contract.document import MALFORMED
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from eip_contract.state_item import (
     STATE_SORT_KEY,
@@ -73,6 +74,6 @@ def status_in(answer: Mapping[str, Any]) -> ClusterStatus | None:
         return None
     try:
         return read_status(answer["Item"])
-    except (LookupError, ValueError, TypeError, AttributeError, ArithmeticError) as error:
+    except MALFORMED as error:
         text = f"the state item cannot be read ({type(error).__name__}: {error})"
         raise ExchangeError("http", text) from error

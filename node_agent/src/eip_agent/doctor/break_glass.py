@@ -1,41 +1,46 @@
 """What a person types to bring an address here while nobody answers for the control plane.
 
 It needs neither AWS nor the agent: the ids come from the agent's memory on disk. It runs nothing.
+The agent's user writes that file, and root pastes what this prints, so every id is checked first.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import json
+import re
 import shlex
-import sys
 import time
 from typing import TYPE_CHECKING
 
 from eip_contract.by_hand import clear_command, move_command, start_command
+from eip_contract.fields import IPV4, NAME
 from eip_contract.state_item import NO_PRIVATE_IP
 
-from eip_agent.answer.client import NoAnswerError, tell_moved
+from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable
+from eip_agent.calls.channel import ExchangeError
 from eip_agent.observe.corosync import CommandLinks, NoReadingError
 from eip_agent.observe.looking import Looking
+from eip_agent.observe.metadata import MetadataService
 from eip_agent.remember.last_known import LastKnown, path_of, read_last_known
+from eip_agent.settings import REGION, Settings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from eip_agent.remember.sight import PacemakerView
-    from eip_agent.settings import Settings
 
-EX_UNAVAILABLE = 69
 _MINUTE, _HOUR, _DAY = 60, 3600, 86_400
-_NO_IDS = """This node knows no ids of cluster {cluster}: its agent has never read the state.
+_NO_IDS = """this node knows no ids of cluster {cluster}: {why}.
 EC2 knows them:
   aws ec2 describe-addresses --filters Name=tag:eip-arbiter:cluster,Values={cluster}
-  aws ec2 describe-instances --filters Name=tag:eip-arbiter:cluster,Values={cluster}
-"""
-_END = """Nothing was run. The control plane leaves the address where it finds it served.
-"""
+  aws ec2 describe-instances --filters Name=tag:eip-arbiter:cluster,Values={cluster}"""
+_UNCHECKED = "The metadata service does not answer: check in EC2 that the interface is this node's."
+_END = "Nothing was run. The control plane leaves the address where it finds it served."
+_ID = "[0-9a-f]{1,32}"
+_ONE_ROUTE = rf"[0-9.]{{7,15}}/32|[0-9a-fA-F:]{{2,39}}/128|pl-{_ID}"
+_ALLOCATION = rf"eipalloc-{_ID}|rtb-{_ID}(,rtb-{_ID}){{0,199}}:({_ONE_ROUTE})=[\w.-]+"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,12 +57,14 @@ class Advice:
     afterwards: str = ""
 
 
-def break_glass(settings: Settings, *, as_json: bool) -> int:
-    """Prints it; the exit status is 69 where this node knows nothing to print."""
-    known = read_last_known(path_of(settings.state_dir), settings.cluster_id)
-    if known is None:
-        sys.stderr.write(_NO_IDS.format(cluster=settings.cluster_id))
-        return EX_UNAVAILABLE
+def break_glass(settings: Settings, as_json: bool) -> str:
+    """The page; raises `NoAnswerError` where this node knows nothing that it can print."""
+    path = path_of(settings.state_dir)
+    known = read_last_known(path, settings.cluster_id)
+    is_here = known is not None and _has_only_ids(known) and _leads_here(known, settings)
+    if known is None or is_here is False:
+        why = f"{path} is missing, damaged, or not this instance's"
+        raise NoAnswerError(*_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines())
     name = known.status.node_names.get(known.instance_id, settings.node_name)
     view, _ = Looking(settings, lambda *_, **__: None).look(name)
     view = dataclasses.replace(view, node_name=view.node_name or name)
@@ -69,30 +76,46 @@ def break_glass(settings: Settings, *, as_json: bool) -> int:
             "cluster": settings.cluster_id,
             "node": view.node_name,
             "age_seconds": age,
+            "interface_checked": bool(is_here),
             "addresses": [dataclasses.asdict(each) for each in advice],
         }
-        sys.stdout.write(json.dumps(told, indent=2) + "\n")
-    else:
-        sys.stdout.write(_page(settings.cluster_id, view.node_name, age, advice))
-    return 0
+        return json.dumps(told, indent=2)
+    page = _page(settings.cluster_id, view.node_name, age, advice)
+    return page if is_here else f"{_UNCHECKED}\n{page}"
 
 
-def moved(settings: Settings) -> int:
-    """Tells the agent here that EC2 has moved the routes; a start that waits for them goes on."""
+def _has_only_ids(known: LastKnown) -> bool:
+    """Whether all that may be printed has its form. Quoting is not enough: `aws` reads file://."""
+    status, addresses = known.status, known.status.addresses.values()
+    forms = {
+        REGION.pattern: [known.region],
+        NAME.pattern: [*status.node_names.values(), *(a.holder for a in addresses if a.holder)],
+        IPV4.pattern: list(status.private_ips.get(known.instance_id, ())),
+        f"(eni-{_ID})?": [status.interface_ids.get(known.instance_id, "")],
+        f"[0-9a-fA-F.:]{{2,39}}|pl-{_ID}": [a.public_ip for a in addresses],
+        _ALLOCATION: [a.allocation_id for a in addresses],
+    }
+    fits = all(re.fullmatch(form, str(text)) for form, texts in forms.items() for text in texts)
+    return fits and all(a.private_ip_index >= NO_PRIVATE_IP for a in addresses)
+
+
+def _leads_here(known: LastKnown, settings: Settings) -> bool | None:
+    """Whether the file's interface is this instance's; None without the metadata service."""
+    kept = known.status.interface_ids.get(known.instance_id)
     try:
-        told = tell_moved(settings.socket)
-    except NoAnswerError as error:
-        sys.stderr.write(f"eip-agent: {error}\n")
-        return EX_UNAVAILABLE
+        interfaces = MetadataService(settings.metadata_endpoint).interfaces()
+    except ExchangeError:
+        return None
+    return not kept or any(each.interface_id == kept for each in interfaces)
+
+
+def moved(settings: Settings) -> str:
+    """Tells the agent here that EC2 has moved the routes; a start that waits for them goes on."""
+    with answer_to("moved", settings.socket) as answer:
+        told = [name for name in settings.resources if name in answer["resources"]]
     if not told:
-        sys.stderr.write(
-            "eip-agent: no start waits here for routes: begin with the first command\n"
-        )
-        return EX_UNAVAILABLE
-    sys.stdout.write(
-        f"The start of {', '.join(told)} goes on, unless the state can be read again.\n"
-    )
-    return 0
+        raise NoAnswerError("no start waits here for routes: begin with the first command")
+    return f"The start of {', '.join(told)} goes on, unless the state can be read again."
 
 
 def _links(settings: Settings, view: PacemakerView) -> Mapping[int, bool]:

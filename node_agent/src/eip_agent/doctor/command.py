@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable
 from eip_agent.calls import commands
 from eip_agent.calls.aws import Credentials
@@ -54,23 +54,23 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         settings, usable = Settings(node_name=os.uname().nodename), False
     versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
     findings += local.check_versions(*versions)
-    answer = None
+    looking = Looking(settings, lambda *_, **__: None)
+    view, _ = looking.look(settings.node_name)
     try:
-        answer = ask_status(settings.socket)
-        findings += local.check_agent(answer)
+        with answer_to("status", settings.socket) as answer:
+            holders = _holders(answer)
+            findings += [*local.check_agent(answer), *sight.judge_agents_sight(answer, view)]
     except NoAnswerError as error:
+        answer, holders = {}, {}
         findings.append(local.no_agent(str(error), refused=error.refused))
     findings += _about_the_socket(settings.socket)
     findings += local.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
-    looking = Looking(settings, lambda *_, **__: None)
-    view, _ = looking.look(settings.node_name)
     name = view.node_name or settings.node_name
     findings += sight.judge_name(name, looking.naming.trouble, settings.node_name)
     settings = dataclasses.replace(settings, node_name=name)
-    findings += _about_the_cluster(settings, view, _holders(answer or {}))
+    findings += _about_the_cluster(settings, view, holders)
     findings += sight.judge_strangers(view)
     findings += local.check_here(view)
-    findings += sight.judge_agents_sight(answer or {}, view)
     return findings + (region.examine(settings, fixed, answer) if usable else [])
 
 
@@ -94,7 +94,7 @@ def _about_the_cluster(
 def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
     """By resource, the node that holds its address as the running agent knows it."""
     names, addresses = answer.get("node_names", {}), answer.get("addresses", {})
-    return {name: names.get(raw["holder"], "") for name, raw in addresses.items()}
+    return {name: str(names.get(raw["holder"], "")) for name, raw in addresses.items()}
 
 
 def _ask(program: str, *arguments: str) -> str:
@@ -103,7 +103,7 @@ def _ask(program: str, *arguments: str) -> str:
 
 def _about_the_socket(path: str) -> list[Finding]:
     try:
-        found = os.stat(path)
+        found = os.lstat(path)
         group = grp.getgrgid(found.st_gid).gr_name
     except (OSError, KeyError):
         return []  # that nobody answers is said already

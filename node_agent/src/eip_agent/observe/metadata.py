@@ -48,6 +48,7 @@ class Interface:
 
     private_ips: tuple[str, ...]
     public: Mapping[str, str]
+    interface_id: str = ""
 
 
 class MetadataService:
@@ -112,7 +113,8 @@ class MetadataService:
                 for ip in (name.rstrip("/") for name in names)
             }
             private = self._get(f"{at}/local-ipv4s", missing="").split()
-            found.append(Interface(tuple(private), public))
+            interface_id = self._get(f"{at}/interface-id", missing="").strip()
+            found.append(Interface(tuple(private), public, interface_id))
         return tuple(found)
 
     def tag(self, key: str) -> str | None:

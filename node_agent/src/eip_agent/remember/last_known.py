@@ -11,6 +11,7 @@ import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Callable
 
+from eip_contract.document import MALFORMED
 from eip_contract.state_item import ClusterStatus, read_status
 
 from eip_agent.remember.memory import read_json, replace_file
@@ -46,7 +47,7 @@ def read_last_known(path: str, cluster_id: str) -> LastKnown | None:
             return None
         status = read_status(raw["item"])
         return LastKnown(status, str(raw["instance_id"]), str(raw["region"]), int(raw["read_at"]))
-    except (LookupError, ValueError, TypeError, AttributeError, ArithmeticError):
+    except MALFORMED:
         return None
 
 

@@ -36,10 +36,14 @@ def replace_file(path: str, text: str) -> None:
 
 
 def read_json(path: str) -> dict[str, Any]:
-    """A remembered JSON object; empty when there is none or it is damaged."""
+    """A remembered JSON object; empty when there is none or it is damaged.
+
+    Root reads the agent's files too, so this follows no link and waits for no pipe.
+    """
+    wary = os.O_NOFOLLOW | os.O_NONBLOCK
     try:
-        with open(path, "rb") as file:
-            return read_object(file.read(_MOST_BYTES))
+        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | wary)) as file:
+            return read_object(file.read(_MOST_BYTES)) if os.path.isfile(file.fileno()) else {}
     except (OSError, ValueError):
         return {}
 
