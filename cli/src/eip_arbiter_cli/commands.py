@@ -11,15 +11,10 @@ from click.shell_completion import get_completion_class
 from rich.live import Live
 
 from eip_arbiter_cli import __version__, tables
+from eip_arbiter_cli import options as takes
 from eip_arbiter_cli.exits import MEANINGS, CommandError, Exit
 from eip_arbiter_cli.moving import cancel, failover, move, switchover
-from eip_arbiter_cli.options import (
-    NO_CLUSTER,
-    Context,
-    common,
-    complete_cluster,
-    pass_context,
-)
+from eip_arbiter_cli.options import NO_CLUSTER, Context, common, complete_cluster
 from eip_arbiter_cli.remote import who
 
 _WATCH_SECONDS = 2.0
@@ -41,17 +36,12 @@ class InOrder(click.Group):
     epilog=f"\b\nExit status:\n{_STATUSES}\n\nWithout CLUSTER, the only one is meant.",
 )
 @click.version_option(__version__, prog_name="eip-arbiter")
-@common
+@takes.global_options
 def cli() -> None:
     """See which node holds a floating IP, and move it: EIP Arbiter's clusters.
 
     Begin with `list`, which has the worst cluster first.
     """
-
-
-cluster_argument = click.argument("cluster", required=False, shell_complete=complete_cluster)
-resource_option = click.option("--resource", help="The Pacemaker resource; left out: the only one.")
-reason_option = click.option("-m", "--reason", help="Why; the history keeps it.")
 
 
 def _watch(context: Context, look: Any, *, again: bool) -> Exit:
@@ -60,11 +50,10 @@ def _watch(context: Context, look: Any, *, again: bool) -> Exit:
     if not again or context.wants_json:
         context.show(answer, picture)
         return Exit(status)
-    if not tables.console().is_terminal:
-        while True:
-            context.show(answer, picture)
-            time.sleep(_WATCH_SECONDS)
-            answer, picture, status = look()
+    while not tables.console().is_terminal:
+        context.show(answer, picture)
+        time.sleep(_WATCH_SECONDS)
+        answer, picture, status = look()
     with Live(picture, console=tables.console(), auto_refresh=False, screen=True) as live:
         while True:
             time.sleep(_WATCH_SECONDS)
@@ -79,7 +68,6 @@ def _watch(context: Context, look: Any, *, again: bool) -> Exit:
 @click.option("--limit", type=click.IntRange(1, 10_000), help="How many at the most.")
 @click.option("--watch", is_flag=True, help="Look again every two seconds.")
 @common
-@pass_context
 def list_(context: Context, limit: int | None, watch: bool) -> Exit:
     """All clusters, the worst first."""
 
@@ -93,10 +81,9 @@ def list_(context: Context, limit: int | None, watch: bool) -> Exit:
 
 
 @cli.command()
-@cluster_argument
+@takes.cluster_argument
 @click.option("--watch", is_flag=True, help="Look again every two seconds.")
 @common
-@pass_context
 def status(context: Context, cluster: str | None, watch: bool) -> Exit:
     """One cluster: its problems, addresses and nodes."""
     name = context.cluster(cluster)
@@ -110,10 +97,9 @@ def status(context: Context, cluster: str | None, watch: bool) -> Exit:
 
 
 @cli.command()
-@cluster_argument
+@takes.cluster_argument
 @click.option("--limit", type=click.IntRange(1, 100), help="How many lines; 20 unless you say.")
 @common
-@pass_context
 def history(context: Context, cluster: str | None, limit: int | None) -> None:
     """What moved or was refused, and why."""
     answer = context.plane.ask("history", cluster=context.cluster(cluster), limit=limit)
@@ -121,10 +107,9 @@ def history(context: Context, cluster: str | None, limit: int | None) -> None:
 
 
 @cli.command()
-@cluster_argument
+@takes.cluster_argument
 @click.option("--node", help="The node that would fail; left out: the one that holds an address.")
 @common
-@pass_context
 def plan(context: Context, cluster: str | None, node: str | None) -> Exit:
     """What would happen if a node failed now."""
     name = context.cluster(cluster)
@@ -141,9 +126,8 @@ def plan(context: Context, cluster: str | None, node: str | None) -> Exit:
 
 
 @cli.command()
-@cluster_argument
+@takes.cluster_argument
 @common
-@pass_context
 def doctor(context: Context, cluster: str | None) -> Exit:
     """Check everything that a failover needs."""
     answer = context.plane.ask("doctor", cluster=context.cluster(cluster))
@@ -156,32 +140,22 @@ for each in (switchover, failover, move, cancel):
 
 
 @cli.command()
-@cluster_argument
+@takes.cluster_argument
 @click.option("--minutes", type=click.IntRange(1, 10_080), help="For so long; 60 unless you say.")
 @click.option("--until", help="Until a time instead, such as 2026-11-22T23:00:00Z.")
-@reason_option
+@takes.reason_option
 @common
-@pass_context
-def pause(
-    context: Context,
-    cluster: str | None,
-    minutes: int | None,
-    until: str | None,
-    reason: str | None,
-) -> None:
+def pause(context: Context, /, cluster: str | None, minutes: int | None, **asked: Any) -> None:
     """Stop automatic failover for a while."""
-    minutes = minutes or (None if until else 60)
-    name = context.cluster(cluster)
-    asked = {"minutes": minutes, "until": until, "by": who(), "reason": reason}
-    context.show(context.plane.ask("pause", cluster=name, **asked))
+    asked["minutes"] = minutes or (None if asked["until"] else 60)
+    context.show(context.plane.ask("pause", cluster=context.cluster(cluster), by=who(), **asked))
 
 
 @cli.command()
-@cluster_argument
-@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
-@reason_option
+@takes.cluster_argument
+@takes.yes_option
+@takes.reason_option
 @common
-@pass_context
 def resume(context: Context, cluster: str | None, yes: bool, reason: str | None) -> None:
     """End a pause; what it held back happens now."""
     name = context.cluster(cluster)
@@ -190,12 +164,11 @@ def resume(context: Context, cluster: str | None, yes: bool, reason: str | None)
 
 
 @cli.command()
-@cluster_argument
-@resource_option
-@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
-@reason_option
+@takes.cluster_argument
+@takes.resource_option
+@takes.yes_option
+@takes.reason_option
 @common
-@pass_context
 def acknowledge(
     context: Context, cluster: str | None, resource: str | None, yes: bool, reason: str | None
 ) -> None:
@@ -214,9 +187,8 @@ def acknowledge(
 @click.argument("cluster", shell_complete=complete_cluster)
 @click.argument("node")
 @click.option("-y", "--yes", is_flag=True, help="Do not ask, even if the node still reports.")
-@reason_option
+@takes.reason_option
 @common
-@pass_context
 def forget(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
     """Remove a node that is gone for good."""
     nodes = context.plane.ask("status", cluster=cluster)["nodes"]
@@ -228,16 +200,12 @@ def forget(context: Context, cluster: str, node: str, yes: bool, reason: str | N
 @cli.command("break-glass")
 @click.argument("cluster", shell_complete=complete_cluster)
 @click.argument("target")
-@resource_option
-@reason_option
+@takes.resource_option
+@takes.reason_option
 @common
-@pass_context
-def break_glass(
-    context: Context, cluster: str, target: str, resource: str | None, reason: str | None
-) -> None:
+def break_glass(context: Context, /, target: str, **asked: Any) -> None:
     """Print the commands that move an address by hand."""
-    asked = {"target": target, "resource": resource, "by": who(), "reason": reason}
-    answer = context.plane.ask("break-glass", cluster=cluster, **asked)
+    answer = context.plane.ask("break-glass", target=target, by=who(), **asked)
     if context.wants_json:
         context.show(answer)
         return
@@ -253,7 +221,6 @@ def break_glass(
 
 @cli.command()
 @common
-@pass_context
 def dashboard(context: Context) -> None:
     """Print the dashboard's URL."""
     url = context.plane.outputs["DashboardUrl"]

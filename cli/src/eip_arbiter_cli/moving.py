@@ -10,9 +10,10 @@ from typing import Any
 
 import click
 
+from eip_arbiter_cli import options as takes
 from eip_arbiter_cli import tables
 from eip_arbiter_cli.exits import CommandError, Exit
-from eip_arbiter_cli.options import Context, common, complete_cluster, pass_context
+from eip_arbiter_cli.options import Context, common
 from eip_arbiter_cli.remote import ControlPlane, who
 
 _WAIT_SECONDS = 620
@@ -25,32 +26,23 @@ _MOST_FAILURES = 10
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
 
-def _move_options(command: Any) -> Any:
-    for option in (
-        click.argument("cluster", required=False, shell_complete=complete_cluster),
-        click.option("--to", "target", help="The node to move to; left out: the only other."),
-        click.option("--resource", help="The Pacemaker resource; left out: the only one."),
-        click.option("--dry-run", is_flag=True, help="Say what would happen, and stop there."),
-        click.option("-y", "--yes", is_flag=True, help="Do not ask."),
-        click.option("-m", "--reason", help="Why; the history keeps it."),
-        common,
-        pass_context,
-    )[::-1]:
-        command = option(command)
-    return command
-
-
-def _order_options(command: Any) -> Any:
-    for option in (
-        _move_options,
-        click.option("--force", is_flag=True, help="Lift the node's failures, bans and standby."),
-        click.option("--wait/--no-wait", default=True, help="Show the progress until it is done."),
-        click.option(
-            "--timeout", type=click.IntRange(1), default=_WAIT_SECONDS, help="Seconds to wait."
-        ),
-    ):
-        command = option(command)
-    return command
+_move_options = takes.together(
+    takes.cluster_argument,
+    click.option("--to", "target", help="The node to move to; left out: the only other."),
+    takes.resource_option,
+    click.option("--dry-run", is_flag=True, help="Say what would happen, and stop there."),
+    takes.yes_option,
+    takes.reason_option,
+    common,
+)
+_order_options = takes.together(
+    click.option(
+        "--timeout", type=click.IntRange(1), default=_WAIT_SECONDS, help="Seconds to wait."
+    ),
+    click.option("--wait/--no-wait", default=True, help="Show the progress until it is done."),
+    click.option("--force", is_flag=True, help="Lift the node's failures, bans and standby."),
+    _move_options,
+)
 
 
 @click.command()
@@ -87,28 +79,23 @@ def move(context: Context, /, **options: Any) -> Exit:
 
 
 @click.command()
-@click.argument("cluster", required=False, shell_complete=complete_cluster)
+@takes.cluster_argument
 @click.option("--order", help="Only this order; left out: the one that stands.")
-@click.option("--resource", help="The Pacemaker resource; left out: the only one.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
-@click.option("-m", "--reason", help="Why; the history keeps it.")
+@takes.resource_option
+@takes.yes_option
+@takes.reason_option
 @common
-@pass_context
-def cancel(context: Context, /, **options: Any) -> None:
+def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) -> None:
     """Take back an order that is not finished."""
-    name = context.cluster(options["cluster"])
-    address = _address(context.plane.ask("status", cluster=name), options["resource"])
-    standing = address["order"]
+    name = context.cluster(cluster)
+    address = _address(context.plane.ask("status", cluster=name), asked["resource"])
+    standing, it = address["order"], tables.named(address)
     if not standing:
-        raise CommandError(f"no order stands for {_it(address)}", Exit.REFUSED)
+        raise CommandError(f"no order stands for {it}", Exit.REFUSED)
+    context.confirm(f"Cancel the order of {it} {tables.order(standing)}?", yes=yes)
     # What is cancelled is what was shown, not what somebody ordered meanwhile.
-    meant = options["order"] or standing["id"]
-    context.confirm(
-        f"Cancel the order of {_it(address)} {tables.order(standing)}?", yes=options["yes"]
-    )
-    asked = {"resource": address["resource"], "order": meant, "by": who()}
-    asked["reason"] = options["reason"]
-    context.show(context.plane.ask("cancel", cluster=name, **asked))
+    asked |= {"resource": address["resource"], "order": asked["order"] or standing["id"]}
+    context.show(context.plane.ask("cancel", cluster=name, by=who(), **asked))
 
 
 def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
@@ -207,7 +194,7 @@ def _show_plan(
     for problem in before["needs"]:
         context.tell(f"Problem: {problem}", tables.COLOURS["warning"])
     since = f", for {tables.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
-    context.tell(f"Now: {_it(address)} is on {address['holder'] or 'no node'}{since}.")
+    context.tell(f"Now: {tables.named(address)} is on {address['holder'] or 'no node'}{since}.")
     context.tell(f"Then: {would['sentence'].partition('; nothing was done')[0]}.")
     if warning:
         reason = warning.partition("; `--force`")[0]
@@ -235,7 +222,3 @@ def _other_node(answer: Mapping[str, Any], address: Mapping[str, Any]) -> str:
         return str(others[0])
     told = ", ".join(others) or "there is none"
     raise CommandError(f"say which node it moves --to: {told}", Exit.USAGE)
-
-
-def _it(address: Mapping[str, Any]) -> str:
-    return f"{address['public_ip']} ({address['resource']})"

@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial, reduce
 from typing import Any, TypeVar
 
 import click
@@ -106,22 +106,25 @@ def complete_cluster(context: click.Context, _parameter: Any, begun: str) -> lis
     return sorted(cluster["cluster"] for cluster in known if cluster["cluster"].startswith(begun))
 
 
-pass_context = click.make_pass_decorator(Context, ensure=True)
-
-
 def _note(context: click.Context, parameter: click.Parameter, value: Any) -> None:
     if value and parameter.name:
         context.ensure_object(Context).chosen[parameter.name] = value
 
 
-def common(command: Command) -> Command:
-    """Adds the options that may stand before or after a command's name."""
-    told: dict[str, Any] = {"expose_value": False, "callback": _note}
-    for option in (
-        click.option("--json", is_flag=True, help="Print the answer as JSON.", **told),
-        click.option("--profile", help="The profile of your AWS configuration.", **told),
-        click.option("--region", help="The region of the stack.", **told),
-        click.option("--stack", help="The stack's name [EIP_ARBITER_STACK].", **told),
-    ):
-        command = option(command)
-    return command
+def together(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
+    """One decorator for several, as if they were written one below the other."""
+    return lambda command: reduce(lambda inner, outer: outer(inner), decorators[::-1], command)
+
+
+_noted = partial(click.option, expose_value=False, callback=_note)
+global_options = together(
+    _noted("--stack", help="The stack's name [EIP_ARBITER_STACK]."),
+    _noted("--region", help="The region of the stack."),
+    _noted("--profile", help="The profile of your AWS configuration."),
+    _noted("--json", is_flag=True, help="Print the answer as JSON."),
+)
+common = together(global_options, click.make_pass_decorator(Context, ensure=True))
+cluster_argument = click.argument("cluster", required=False, shell_complete=complete_cluster)
+resource_option = click.option("--resource", help="The Pacemaker resource; left out: the only one.")
+yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask.")
+reason_option = click.option("-m", "--reason", help="Why; the history keeps it.")

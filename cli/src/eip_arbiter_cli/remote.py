@@ -44,14 +44,13 @@ _ANSWER_SECONDS = 28
 """A little longer than the function may take, so that its own word about a slow AWS arrives."""
 
 
-def read_config(path: Path | None = None) -> dict[str, str]:
+def read_config() -> dict[str, str]:
     """The defaults of the configuration file; empty if there is no file.
 
     Raises:
         CommandError: the file cannot be read, or has a setting that does not exist.
     """
-    named = os.environ.get("EIP_ARBITER_CONFIG")
-    path = path or Path(named or CONFIG_FILE).expanduser()
+    path = Path(os.environ.get("EIP_ARBITER_CONFIG") or CONFIG_FILE).expanduser()
     parser = configparser.ConfigParser(interpolation=None)
     try:
         with path.open() as file:
@@ -249,12 +248,7 @@ def _of_aws(error: ClientError) -> CommandError:
     if code in {"AccessDenied", "AccessDeniedException"}:
         needs = "you need the managed policy of the stack's output OperatorPolicyArn"
         return CommandError(f"not permitted: {said}; {needs}", Exit.UNREACHABLE)
-    if code.startswith("Expired") or code in {
-        "InvalidClientTokenId",
-        "UnrecognizedClientException",
-    }:
-        told = (
-            f"AWS does not take your credentials ({code}): log in again, or name another --profile"
-        )
+    if code.startswith(("Expired", "InvalidClientTokenId", "UnrecognizedClientException")):
+        told = f"AWS does not take your credentials ({code}): log in again, or change --profile"
         return CommandError(told, Exit.UNREACHABLE)
     return CommandError(f"AWS refused the call ({code}): {said}", Exit.UNREACHABLE)

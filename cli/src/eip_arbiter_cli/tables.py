@@ -39,12 +39,9 @@ def show(picture: RenderableType) -> None:
     sys.stdout.write("".join(f"{line.rstrip()}\n" for line in captured.get().splitlines()))
 
 
-def age(since_ms: float | None, now_ms: float | None = None) -> str:
+def age(since_ms: float | None) -> str:
     """How long ago a moment is, in its largest unit: `3 h`; a dash for no moment."""
-    if since_ms is None:
-        return "-"
-    seconds = max(0, (now_ms or time.time() * 1000) - since_ms) / 1000
-    return span(seconds)
+    return "-" if since_ms is None else span(max(0, time.time() - since_ms / 1000))
 
 
 def span(seconds: float) -> str:
@@ -64,17 +61,11 @@ def clusters(answer: Mapping[str, Any]) -> RenderableType:
             table.add_row(
                 _state(state if len(addresses) > 1 else cluster["state"]),
                 cluster["cluster"],
-                _address(address),
-                address.get("holder") or "nobody",
-                age(address.get("since_ms")),
-                address.get("failover", "unknown"),
+                *_held(address),
                 attention if i == 0 else "",
             )
     left = answer.get("left_out", 0)
-    rows: list[RenderableType] = [table]
-    if left:
-        rows.append(Text(f"{left} more: --limit shows them"))
-    return Group(*rows)
+    return Group(table, Text(f"{left} more: --limit shows them")) if left else table
 
 
 def status(answer: Mapping[str, Any]) -> RenderableType:
@@ -84,19 +75,17 @@ def status(answer: Mapping[str, Any]) -> RenderableType:
     parts += [Text(f"  {trouble}", style=COLOURS[state]) for trouble in troubles]
     addresses = _table("ADDRESS", "HOLDER", "SINCE", "FAILOVER", "TERM", "PHASE", "ORDER")
     for address in answer["addresses"]:
-        addresses.add_row(
-            _address(address),
-            address["holder"] or "nobody",
-            age(address.get("since_ms")),
-            address.get("failover", "unknown"),
-            f"{address['term']} ({address['granted_by'] or '-'})",
-            address["phase"],
-            order(address["order"]),
-        )
+        term = f"{address['term']} ({address['granted_by'] or '-'})"
+        addresses.add_row(*_held(address), term, address["phase"], order(address["order"]))
     nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES", "FAILING")
     for node in answer["nodes"]:
         nodes.add_row(*_node(node))
     return Group(*parts, Text(), addresses, Text(), nodes)
+
+
+def _held(address: Mapping[str, Any]) -> list[str]:
+    holder, since = address.get("holder") or "nobody", age(address.get("since_ms"))
+    return [named(address), holder, since, address.get("failover", "unknown")]
 
 
 def _node(node: Mapping[str, Any]) -> list[str]:
@@ -134,11 +123,8 @@ def checks(answer: Mapping[str, Any]) -> RenderableType:
     """`doctor`: what fails first."""
     table = _table("RESULT", "CHECK", "FINDING")
     for check in sorted(answer["checks"], key=lambda check: bool(check["ok"])):
-        table.add_row(
-            _state("ok" if check["ok"] else "critical", "ok" if check["ok"] else "failed"),
-            check["check"],
-            check["sentence"],
-        )
+        result = _state("ok") if check["ok"] else _state("critical", "failed")
+        table.add_row(result, check["check"], check["sentence"])
     return table
 
 
@@ -151,7 +137,7 @@ def plan(answer: Mapping[str, Any]) -> RenderableType:
     for address in answer["addresses"]:
         stays = address["from"] not in {None, answer["node"]}
         table.add_row(
-            _address(address),
+            named(address),
             address["from"] or "nobody",
             "stays" if stays else address["to"] or "nobody",
             address["sentence"],
@@ -180,7 +166,8 @@ def _state(state: str, word: str = "") -> Text:
     return Text(word or state, style=COLOURS.get(state, ""))
 
 
-def _address(address: Mapping[str, Any]) -> str:
+def named(address: Mapping[str, Any]) -> str:
+    """An address with its resource; a dash for none."""
     return f"{address['public_ip']} ({address['resource']})" if address else "-"
 
 
