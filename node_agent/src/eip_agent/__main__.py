@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from syslog import LOG_CRIT, LOG_ERR, LOG_INFO
-from typing import Any, Callable
+from typing import Any, Callable, TypeVar
 
 from eip_agent import __version__
 from eip_agent.agent import Agent
@@ -30,6 +30,7 @@ EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70
 _M_ARENA_MAX = -8  # as in malloc.h
 _STACK_BYTES = 512 * 1024
 _PAT_SECONDS, _LOOK_UP_SECONDS = 1.0, 0.25
+Result = TypeVar("Result")
 
 
 def main() -> int:
@@ -120,14 +121,9 @@ def run(settings: Settings) -> int:
     notify("READY=1\nSTATUS=asking the metadata service who this instance is")
     watchdog = _Watchdog(stopping)
     metadata = MetadataService(settings.metadata_endpoint)
-    identity = _identity(metadata, stopping, watchdog)
-    if identity is None:
-        notify("STOPPING=1")
-        return 0
-    made: list[Agent] = []
+    identity = watchdog.during(lambda: _identity(metadata))
     fixed = _environment_credentials()
-    watchdog.during(lambda: made.append(Agent(settings, identity, metadata, fixed, say)))
-    (agent,) = made
+    agent = watchdog.during(lambda: Agent(settings, identity, metadata, fixed, say))
     agent.start(watchdog.during)
     _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
     say(
@@ -161,13 +157,14 @@ class _Watchdog:
             notify("WATCHDOG=1")
             self._patted = time.monotonic()
 
-    def during(self, step: Callable[[], object]) -> None:
+    def during(self, step: Callable[[], Result]) -> Result:
         """Does a step that may end late: how long a name is looked up is not ours to bound.
 
         Raises:
             SystemExit: the agent is to end, which does not wait for it; nothing was reported yet.
         """
-        thread = threading.Thread(target=step, name="start", daemon=True)
+        results: list[Result] = []
+        thread = threading.Thread(target=lambda: results.append(step()), name="start", daemon=True)
         thread.start()
         while thread.is_alive():
             thread.join(_LOOK_UP_SECONDS)
@@ -175,21 +172,18 @@ class _Watchdog:
             if self._stopping.is_set():
                 notify("STOPPING=1")
                 raise SystemExit(0)
+        return results[0]
 
 
-def _identity(
-    metadata: MetadataService, stopping: threading.Event, watchdog: _Watchdog
-) -> Identity | None:
-    """Who this instance is, asked until it is answered; None when the agent is to end before."""
+def _identity(metadata: MetadataService) -> Identity:
+    """Who this instance is, asked until it is answered."""
     asking = Outcome("Asking the metadata service who this instance is", say)
-    while not stopping.is_set():
+    while True:
         try:
             return metadata.identity()
         except ExchangeError as error:
             asking.failed(error.kind, str(error))
-            stopping.wait(1.0)
-        watchdog.pat()
-    return None
+            time.sleep(1.0)
 
 
 def _environment_credentials() -> Credentials | None:

@@ -102,7 +102,7 @@ class Agent:
         self._server = LocalServer(settings.socket, operations.handle, say)
         self._exporter = _exporter(self._board, settings, self._clock, say)
 
-    def start(self, during: Callable[[Callable[[], object]], None]) -> None:
+    def start(self, during: Callable[[Callable[[], object]], object]) -> None:
         """Looks once, so that the first report is a true one, then starts all threads.
 
         A look may take longer than systemd waits for a sign: `during` does it, and gives signs.

@@ -14,6 +14,7 @@ import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from eip_contract.fields import NAME
 from eip_contract.report import MAX_RESOURCES
@@ -35,21 +36,10 @@ _PROXY = re.compile(rf"http://{_HOST}:{_PORT}/?\Z", re.ASCII)
 _HTTP = re.compile(rf"http://{_HOST}(:{_PORT})?(/[!-~]*)?\Z", re.ASCII)
 _METRICS = re.compile(r"/.+\.prom\Z")  # node_exporter reads no others
 _AN_URL = "an http(s) URL of a host alone"
+_A_COMMAND = "a command: its quotes do not match"
 NO_URL = "none"
 """What the stack says where it made no URL; what CloudFormation exports cannot be empty."""
 
-_COMMANDS = (
-    "crm_mon",
-    "crm_resource",
-    "crm_simulate",
-    "cibadmin",
-    "stonith_admin",
-    "crm_node",
-    "corosync_quorumtool",
-    "corosync_cfgtool",
-    "attrd_updater",
-    "systemctl",
-)
 _OF_AWS = {
     "AWS_EC2_METADATA_SERVICE_ENDPOINT": "metadata_endpoint",
     "AWS_ENDPOINT_URL_EVENTS": "endpoint_url_events",
@@ -66,6 +56,18 @@ class SettingsError(ValueError):
     """The settings cannot be used; the message holds every problem that was found."""
 
 
+def _checked(default: Any, fits: Callable[[str], object], what: str) -> Any:
+    """A setting of which each value has to fit, unless it is empty."""
+    return dataclasses.field(default=default, metadata={"fits": fits, "what": what})
+
+
+def _is_command(text: str) -> bool:
+    try:
+        return bool(shlex.split(text))
+    except ValueError:
+        return False
+
+
 @dataclass(frozen=True)
 class Settings:
     """How one agent runs; durations in seconds, commands may carry arguments.
@@ -79,19 +81,19 @@ class Settings:
     EventBridge alone, and without a `metrics_file` and a `metrics_port` nobody gets metrics.
     """
 
-    cluster_id: str = ""
-    bus: str = ""
-    table: str = ""
-    region: str = ""
-    endpoint_url: str = ""
-    endpoint_url_events: str = ""
-    endpoint_url_dynamodb: str = ""
-    domain: str = ""
-    endpoints: str = "auto"
-    proxy: str = ""
-    function_url: str = ""
-    resources: tuple[str, ...] = ("eip",)
-    node_name: str = ""
+    cluster_id: str = _checked("", NAME.match, _A_NAME)
+    bus: str = _checked("", _BUS.match, "the name or the ARN of an event bus")
+    table: str = _checked("", _TABLE.match, "the name of a DynamoDB table")
+    region: str = _checked("", REGION.match, "the name of a region such as eu-central-1")
+    endpoint_url: str = _checked("", _URL.match, _AN_URL)
+    endpoint_url_events: str = _checked("", _URL.match, _AN_URL)
+    endpoint_url_dynamodb: str = _checked("", _URL.match, _AN_URL)
+    domain: str = _checked("", _DOMAIN.match, "a domain such as amazonaws.com")
+    endpoints: str = _checked("auto", _ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}")
+    proxy: str = _checked("", _PROXY.match, "an http URL of a host and a port alone")
+    function_url: str = _checked("", _URL.match, f"{_AN_URL}, nor {NO_URL}")
+    resources: tuple[str, ...] = _checked(("eip",), NAME.match, _A_NAME)
+    node_name: str = _checked("", NAME.match, _A_NAME)
     calm_seconds: float = 10.0
     alert_seconds: float = 1.0
     claim_seconds: float = 0.25
@@ -100,28 +102,28 @@ class Settings:
     metadata_lag_seconds: float = 45.0
     connect_seconds: float = 0.5
     read_seconds: float = 1.5
-    socket: str = "/run/eip-agent/agent.sock"
-    state_dir: str = "/var/lib/eip-agent"
-    metadata_endpoint: str = "http://169.254.169.254"
-    crm_mon: str = "crm_mon"
-    crm_resource: str = "crm_resource"
-    crm_simulate: str = "crm_simulate"
-    cibadmin: str = "cibadmin"
-    stonith_admin: str = "stonith_admin"
-    corosync_cfgtool: str = ""
-    corosync_quorumtool: str = "corosync-quorumtool"
-    health_units: tuple[str, ...] = ()
-    health_tcp: tuple[str, ...] = ()
-    health_http: tuple[str, ...] = ()
+    socket: str = _checked("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
+    state_dir: str = _checked("/var/lib/eip-agent", os.path.isabs, "an absolute path")
+    metadata_endpoint: str = _checked("http://169.254.169.254", _URL.match, _AN_URL)
+    crm_mon: str = _checked("crm_mon", _is_command, _A_COMMAND)
+    crm_resource: str = _checked("crm_resource", _is_command, _A_COMMAND)
+    crm_simulate: str = _checked("crm_simulate", _is_command, _A_COMMAND)
+    cibadmin: str = _checked("cibadmin", _is_command, _A_COMMAND)
+    stonith_admin: str = _checked("stonith_admin", _is_command, _A_COMMAND)
+    corosync_cfgtool: str = _checked("", _is_command, _A_COMMAND)
+    corosync_quorumtool: str = _checked("corosync-quorumtool", _is_command, _A_COMMAND)
+    health_units: tuple[str, ...] = _checked((), _UNIT.match, "the name of a unit like a.service")
+    health_tcp: tuple[str, ...] = _checked((), _TCP.match, "host:port")
+    health_http: tuple[str, ...] = _checked((), _HTTP.match, "an http URL")
     health_seconds: float = 5.0
     health_timeout_seconds: float = 2.0
     health_failures: int = 3
     health_successes: int = 2
-    attrd_updater: str = "attrd_updater"
-    crm_node: str = "crm_node"
-    systemctl: str = "systemctl"
-    metrics_file: str = ""
-    metrics_port: str = ""
+    attrd_updater: str = _checked("attrd_updater", _is_command, _A_COMMAND)
+    crm_node: str = _checked("crm_node", _is_command, _A_COMMAND)
+    systemctl: str = _checked("systemctl", _is_command, _A_COMMAND)
+    metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
+    metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
 
     def endpoint_of(self, service: str) -> str:
         """The URL that is set for a service or for all, "" for AWS's own names."""
@@ -141,31 +143,19 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
     """
     raw, problems = _read_file(path)
     fields = {field.name: field for field in dataclasses.fields(Settings)}
-    raw.update(
-        {
-            name[len(ENVIRONMENT_PREFIX) :].lower(): value
-            for name, value in environ.items()
-            if name.startswith(ENVIRONMENT_PREFIX)
-        }
-    )
+    for name, value in environ.items():
+        if name.startswith(ENVIRONMENT_PREFIX):
+            raw[name.removeprefix(ENVIRONMENT_PREFIX).lower()] = value
     raw = {**{name: environ[v] for v, name in _OF_AWS.items() if v in environ}, **raw}
     raw.setdefault("node_name", os.uname().nodename)
     values: dict[str, object] = {}
     for name, text in raw.items():
         if name not in fields:
             problems.append(f"{name}: there is no such setting")
-        elif isinstance(fields[name].default, float):
-            values[name] = _seconds(name, text, problems)
-        elif isinstance(fields[name].default, int):
-            values[name] = _count(name, text, problems)
-        elif isinstance(fields[name].default, tuple):
-            values[name] = tuple(text.replace(",", " ").split())
-        else:
-            values[name] = text.strip()
-    if values.get("function_url") == NO_URL:
-        values["function_url"] = ""
+        elif (name, text.strip()) != ("function_url", NO_URL):
+            values[name] = _value(fields[name], text.strip(), problems)
     settings = dataclasses.replace(Settings(), **values)  # type: ignore[arg-type]
-    problems += _missing(settings) + _misspelt(settings) + _unfitting(settings)
+    problems += _missing(settings) + _unfitting(settings)
     if problems:
         raise SettingsError(f"{path}: " + "; ".join(problems))
     return settings
@@ -186,6 +176,20 @@ def _read_file(path: str) -> tuple[dict[str, str], list[str]]:
     return (dict(parser[SECTION]) if SECTION in parser else {}), problems
 
 
+def _value(field: dataclasses.Field[Any], text: str, problems: list[str]) -> object:
+    if isinstance(field.default, float):
+        return _seconds(field.name, text, problems)
+    if isinstance(field.default, int):
+        return _count(field.name, text, problems)
+    fits, what = field.metadata["fits"], field.metadata["what"]
+    if what == _A_COMMAND and field.default and not text:
+        problems.append(f"{field.name}: it is empty, and a command is needed")
+    is_list = isinstance(field.default, tuple)
+    words = tuple(text.replace(",", " ").split()) if is_list else (text,)
+    problems += [f"{field.name}: {w!r} is not {what}" for w in words if w and not fits(w)]
+    return words if is_list else text
+
+
 def _seconds(name: str, text: str, problems: list[str]) -> float:
     try:
         value = float(text)
@@ -198,7 +202,7 @@ def _seconds(name: str, text: str, problems: list[str]) -> float:
 
 
 def _count(name: str, text: str, problems: list[str]) -> int:
-    if not re.match(r"[1-9][0-9]?\Z", text.strip(), re.ASCII):
+    if not re.match(r"[1-9][0-9]?\Z", text, re.ASCII):
         problems.append(f"{name}: {text!r} is not a whole number from 1 to 99")
         return 1
     return int(text)
@@ -213,51 +217,6 @@ def _missing(s: Settings) -> list[str]:
     return [f"{name}: needed, {what}" for name, what in needed.items() if not getattr(s, name)]
 
 
-def _misspelt(s: Settings) -> list[str]:
-    """What single values cannot be; what is left empty has been judged or may be."""
-    of_the_form: dict[str, tuple[Callable[[str], object], str]] = {
-        "cluster_id": (NAME.match, _A_NAME),
-        "bus": (_BUS.match, "the name or the ARN of an event bus"),
-        "table": (_TABLE.match, "the name of a DynamoDB table"),
-        "node_name": (NAME.match, _A_NAME),
-        "region": (REGION.match, "the name of a region such as eu-central-1"),
-        "domain": (_DOMAIN.match, "a domain such as amazonaws.com"),
-        "endpoints": (_ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}"),
-        "function_url": (_URL.match, f"{_AN_URL}, nor {NO_URL}"),
-        "endpoint_url": (_URL.match, _AN_URL),
-        "endpoint_url_events": (_URL.match, _AN_URL),
-        "endpoint_url_dynamodb": (_URL.match, _AN_URL),
-        "metadata_endpoint": (_URL.match, _AN_URL),
-        "proxy": (_PROXY.match, "an http URL of a host and a port alone"),
-        "resources": (NAME.match, _A_NAME),
-        "socket": (os.path.isabs, "an absolute path"),
-        "state_dir": (os.path.isabs, "an absolute path"),
-        "health_units": (_UNIT.match, "the name of a unit such as nginx.service"),
-        "health_tcp": (_TCP.match, "host:port"),
-        "health_http": (_HTTP.match, "an http URL"),
-        "metrics_file": (_METRICS.match, "an absolute path that ends in .prom"),
-        "metrics_port": (re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port"),
-        **dict.fromkeys(_COMMANDS, (_is_command, "a command: its quotes do not match")),
-    }
-    return [
-        f"{name}: {value!r} is not {what}"
-        for name, (fits, what) in of_the_form.items()
-        for value in _values(getattr(s, name))
-        if value and not fits(value)
-    ]
-
-
-def _values(value: str | tuple[str, ...]) -> tuple[str, ...]:
-    return (value,) if isinstance(value, str) else value
-
-
-def _is_command(text: str) -> bool:
-    try:
-        return bool(shlex.split(text))
-    except ValueError:
-        return False
-
-
 def _unfitting(s: Settings) -> list[str]:
     """What values cannot be together, or by their size."""
     calm, alert, claim = s.calm_seconds, s.alert_seconds, s.claim_seconds
@@ -266,9 +225,10 @@ def _unfitting(s: Settings) -> list[str]:
     watched = f"resources: it names {len(s.resources)}, and 1 to {MAX_RESOURCES} are allowed"
     health = f"health_units, health_tcp, health_http: {checks} in all, and {_MAX_CHECKS} at most"
     too_long = f"socket: {s.socket!r} is longer than {_MAX_SOCKET_PATH} bytes"
+    twice = sorted({name for name in s.resources if s.resources.count(name) > 1})
     problems = [
         (not 0 < len(s.resources) <= MAX_RESOURCES, watched),
-        *((True, f"resources: {name!r} is named twice") for name in _twice(s.resources)),
+        *((True, f"resources: {name!r} is named twice") for name in twice),
         (alert >= calm, f"alert_seconds: {alert:g} is not less than calm_seconds, {calm:g}"),
         (claim > alert, f"claim_seconds: {claim:g} is more than alert_seconds, {alert:g}"),
         (claim < _LEAST_CLAIM, f"claim_seconds: {claim:g} is less than {_LEAST_CLAIM:g}"),
@@ -277,15 +237,6 @@ def _unfitting(s: Settings) -> list[str]:
             f"connect_seconds + read_seconds: {call:g} is not less than calm_seconds, {calm:g}",
         ),
         (len(os.fsencode(s.socket)) > _MAX_SOCKET_PATH, too_long),
-        *(
-            (not getattr(s, name), f"{name}: it is empty, and a command is needed")
-            for name in _COMMANDS
-            if name != "corosync_cfgtool"
-        ),
         (checks > _MAX_CHECKS, health),
     ]
     return [problem for is_so, problem in problems if is_so]
-
-
-def _twice(names: tuple[str, ...]) -> list[str]:
-    return sorted({name for name in names if names.count(name) > 1})

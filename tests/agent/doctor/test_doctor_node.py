@@ -19,10 +19,10 @@ from eip_agent.calls import ways
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.doctor import endpoints, local, region
 from eip_agent.doctor.endpoints import try_second_way
-from eip_agent.doctor.way import Facts, judge_own, judge_way
+from eip_agent.doctor.way import Facts, judge_way
 from eip_agent.observe.metadata import Identity, Interface, MetadataService
 from eip_agent.settings import Settings
-from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.state_item import NO_PRIVATE_IP, AddressStatus, ClusterStatus
 
 
 def test_versions() -> None:
@@ -135,6 +135,7 @@ def known(**changes: Any) -> ClusterStatus:
             "warning",
             "until 2100-01-01 00:00:00Z",
         ),
+        ({"endangered": {ME: "198.51.100.4"}}, agent_says(), "failure", "throw off 198.51.100.4"),
         ({"nofailover": frozenset({ME})}, agent_says(), "warning", "eip-arbiter:nofailover"),
         ({"private_ips": {ME: ()}}, agent_says(), "warning", "has no private address number 0"),
         ({"node_names": {ME: "n1"}}, agent_says(), "failure", "nobody could take over"),
@@ -154,6 +155,24 @@ def test_what_the_control_plane_knows(
     found = only(region.judge_status(known(**changes), SETTINGS, ME, answer))
     assert found[0] == level
     assert says in found[1]
+
+
+@pytest.mark.parametrize(
+    ("ip", "holder", "levels"),
+    [
+        ("127.0.0.1", ME, ["ok"]),
+        ("127.0.0.1", PEER, ["warning"]),
+        (PUBLIC_IP, ME, ["failure"]),
+        (PUBLIC_IP, PEER, ["ok"]),
+        ("pl-0a", ME, []),
+    ],
+)
+def test_only_the_active_node_has_an_overlay_address(
+    ip: str, holder: str, levels: list[str]
+) -> None:
+    address = AddressStatus("eip", ip, holder, 7, "settled", None, None, 0, False, NO_PRIVATE_IP)
+    found = region.judge_status(known(addresses={"eip": address}), SETTINGS, ME, agent_says())
+    assert [f.level for f in found if f.check == "Overlay address"] == levels
 
 
 PRIMARY, SECONDARY, OWN = "10.0.0.10", "10.0.0.11", "198.51.100.4"
@@ -278,15 +297,6 @@ def test_packets_are_followed_towards_the_service_that_is_reached_by_a_public_ad
     for private in PUBLIC_AWS:
         assert region.source_of({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
     assert region.source_of(IPV6_AWS.values()) == ""
-
-
-def test_an_elastic_ip_of_the_nodes_own_that_a_move_would_throw_off_is_a_failure() -> None:
-    facts = Facts(IPV6_AWS, (interface(first=OWN),), own={PRIMARY: OWN}, endangered=OWN)
-    found = judge_own(facts)
-    assert found is not None
-    assert found.level == "failure"
-    assert OWN in found.found
-    assert judge_own(dataclasses.replace(facts, endangered="")) is None
 
 
 @pytest.mark.parametrize(("written", "asked"), [("", "eu-west-3"), ("us-east-2", "us-east-2")])

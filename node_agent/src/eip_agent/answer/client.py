@@ -11,7 +11,7 @@ from typing import Any
 from eip_contract.document import MALFORMED, read_object
 from eip_contract.fields import MAX_COUNTER
 
-from eip_agent.answer.line import read_line
+from eip_agent.calls.sockets import read_until
 
 _ANSWER_SECONDS = 5.0
 _MOST_BYTES = 1024 * 1024
@@ -60,6 +60,6 @@ def _ask(operation: str, path: str) -> bytes:
             channel.settimeout(_ANSWER_SECONDS)
             channel.connect(f"/proc/self/fd/{held}")
             channel.sendall(f'{{"op":"{operation}"}}\n'.encode())
-            return read_line(channel, _ANSWER_SECONDS, _MOST_BYTES)
+            return read_until(b"\n", channel, _ANSWER_SECONDS, _MOST_BYTES)
     finally:
         os.close(held)

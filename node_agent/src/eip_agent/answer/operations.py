@@ -6,21 +6,18 @@ import dataclasses
 import time
 from collections.abc import Mapping
 from syslog import LOG_NOTICE, LOG_WARNING
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
 from eip_agent import __version__
+from eip_agent.answer.server import Alive
 from eip_agent.conclude.verdicts import Verdict, monitor_verdict, start_verdict
+from eip_agent.followup.clean_up import CleanUp
+from eip_agent.observe.health import Health
 from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Sighting, Word
-
-if TYPE_CHECKING:
-    from eip_agent.answer.server import Alive
-    from eip_agent.followup.clean_up import CleanUp
-    from eip_agent.observe.health import Health
-    from eip_agent.remember.sight import Sight
-    from eip_agent.report.publisher import Publisher
-    from eip_agent.report.reporter import Reporter
-    from eip_agent.settings import Settings
+from eip_agent.remember.sight import NEVER, Sight, Sighting, Word
+from eip_agent.report.publisher import Publisher
+from eip_agent.report.reporter import Reporter
+from eip_agent.settings import Settings
 
 _RELEASE_SECONDS = 0.3
 _LOOK_AGAIN_SECONDS = 1.0

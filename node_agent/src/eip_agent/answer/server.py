@@ -21,8 +21,8 @@ from typing import Any, Callable
 
 from eip_contract.document import read_object
 
-from eip_agent.answer.line import read_line
 from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.sockets import peer_of, read_until
 
 _MAX_LINE = 4096
 _ASK_SECONDS = 2.0  # for the whole question, and as long for the answer to be taken
@@ -102,7 +102,7 @@ class LocalServer(threading.Thread):
     def _answer(self, connection: socket.socket) -> Mapping[str, Any]:
         if not self._may_ask(connection):
             return {"outcome": "error", "reason": "only root and the cluster's users may ask"}
-        line = read_line(connection, _ASK_SECONDS, _MAX_LINE)
+        line = read_until(b"\n", connection, _ASK_SECONDS, _MAX_LINE)
         connection.settimeout(_ASK_SECONDS)
         self._asking.pop(connection, None)
         try:
@@ -118,8 +118,7 @@ class LocalServer(threading.Thread):
             return {"outcome": "error", "reason": reason}
 
     def _may_ask(self, connection: socket.socket) -> bool:
-        raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-        _, uid, gid = struct.unpack("3i", raw)
+        _, uid, gid = peer_of(connection)
         return uid in self._uids or not self._gids.isdisjoint({gid, *_groups(connection)})
 
 

@@ -11,6 +11,7 @@ from eip_agent.answer.client import answer_to
 from eip_agent.answer.troubles import troubles
 
 _INDENT = " " * 13
+_REPORT = "report {incarnation}.{seq}, {cause}"
 
 
 def status(path: str, *, as_json: bool) -> str:
@@ -50,18 +51,13 @@ def _sees(report: Mapping[str, Any]) -> list[str]:
 def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
     """What EventBridge took: that alone was said."""
     taken = answer.get("taken")
+    lines = ["last said    nothing: EventBridge has taken no report of this agent so far"]
     if taken:
-        order = f"{taken['incarnation']}.{taken['seq']}"
-        text = f"report {order}, {taken['cause']}, {taken['ago_seconds']:.1f} s ago"
-        lines = [f"last said    {text}, {answer['reports_sent']} sent"]
-    else:
-        lines = ["last said    nothing: EventBridge has taken no report of this agent so far"]
+        ago = f"{taken['ago_seconds']:.1f} s ago, {answer['reports_sent']} sent"
+        lines = [f"last said    {_REPORT.format_map(taken)}, {ago}"]
     if not taken or (report["incarnation"], report["seq"]) != (taken["incarnation"], taken["seq"]):
         age = max(0.0, (now_epoch_ms - report["observed_at_ms"]) / 1000)
-        order = f"{report['incarnation']}.{report['seq']}"
-        lines.append(
-            f"{_INDENT}not taken so far: report {order}, {report['cause']}, {age:.1f} s old"
-        )
+        lines.append(f"{_INDENT}not taken so far: {_REPORT.format_map(report)}, {age:.1f} s old")
     return lines
 
 

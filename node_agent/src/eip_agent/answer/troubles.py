@@ -7,6 +7,23 @@ from typing import Any
 
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 
+_SENTENCES = {
+    "publishing": "EventBridge takes no report{since}: {}",
+    "reading": "the state cannot be read{since}: {}",
+    "looking": "Pacemaker cannot be read{since}: {}",
+    "metadata": "the metadata service does not answer{since}: {}",
+    "keeping": "the state folder cannot be written: {}",
+    "endangered": "a move to this node would throw off {}, an Elastic IP of its own",
+    "passed_over": "the control plane had report {} of this node, ahead of the agent's own; it"
+    " goes on above that",
+}
+
+
+def wrong_with(answer: Mapping[str, Any], *keys: str) -> list[str]:
+    """A sentence for each of these fields that tells of a trouble; `doctor` says the same."""
+    wrong = [key for key in keys if (answer.get(key) or "ok") != "ok"]
+    return [_SENTENCES[key].format(answer[key], since=_for(answer, key)) for key in wrong]
+
 
 def troubles(answer: Mapping[str, Any]) -> list[str]:
     """One sentence for each: first what keeps this node from being heard, then what it would say.
@@ -24,38 +41,31 @@ def troubles(answer: Mapping[str, Any]) -> list[str]:
 
 
 def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
-    absent = _seconds(answer, "unregistered")
-    if absent is not None and absent >= UNREGISTERED_SECONDS:
+    if (answer.get("lasts_seconds", {}).get("unregistered") or 0) >= UNREGISTERED_SECONDS:
         yield (
             "the control plane does not have this instance, so that its reports count for nothing:"
-            f" look at the instance's tag eip-arbiter:cluster{_for(absent)}"
+            f" look at the instance's tag eip-arbiter:cluster{_for(answer, 'unregistered')}"
         )
-    if answer["publishing"] != "ok":
-        since = _for(_seconds(answer, "publishing"))
-        yield f"EventBridge takes no report{since}: {answer['publishing']}"
     ways = answer.get("ways", {})
     if answer["publishing"] == "ok" and ways.get("eventbridge", "ok") != "ok":
         yield f"EventBridge takes no report: {ways['eventbridge']}; they go by the function's URL"
-    if answer["reading"] != "ok":
-        since = _for(_seconds(answer, "reading"))
-        yield f"the state cannot be read{since}: {answer['reading']}"
+    yield from wrong_with(answer, "publishing", "reading")
 
 
 def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
     pacemaker, looking = report["pacemaker"], answer.get("looking", "ok")
-    if looking != "ok":
-        yield f"Pacemaker cannot be read{_for(_seconds(answer, 'looking'))}: {looking}"
+    yield from wrong_with(answer, "looking")
     if pacemaker["state"] != "online" and not (looking != "ok" and pacemaker["state"] == "unknown"):
-        since = _for(_seconds(answer, "pacemaker"))
+        since = _for(answer, "pacemaker")
         yield f"this node is {pacemaker['state']} in Pacemaker{since}: it takes nothing over"
     yield from _of_resources(answer, report["resources"])
     for text in report["health"]["failing"]:
-        yield f"this node is unhealthy{_for(_seconds(answer, 'health'))}: {text}"
+        yield f"this node is unhealthy{_for(answer, 'health')}: {text}"
     if pacemaker["state"] == "online" and not pacemaker["quorate"]:
-        yield f"this node's side is without quorum{_for(_seconds(answer, 'quorum'))}"
+        yield f"this node's side is without quorum{_for(answer, 'quorum')}"
     for raw in report["suspects"]:
         name = raw["node_name"]
-        yield f"lost sight of {name}{_for(_seconds(answer, f'peer {name}'))}"
+        yield f"lost sight of {name}{_for(answer, f'peer {name}')}"
 
 
 def _of_resources(
@@ -64,7 +74,7 @@ def _of_resources(
     """What has failed, and then what could not be taken over."""
     for name, raw in resources.items():
         if raw["state"] == "failed":
-            yield f"{name} has failed on this node{_for(_seconds(answer, f'resource {name}'))}"
+            yield f"{name} has failed on this node{_for(answer, f'resource {name}')}"
     for name, raw in resources.items():
         if raw.get("could_run") is False:
             yield f"Pacemaker could not run {name} on this node: {raw.get('why_not', '')}"
@@ -75,14 +85,7 @@ def _of_resources(
 def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
     for name, lacks in answer.get("lacks_place", {}).items():
         yield f"the address of {name} cannot come here: this instance {lacks}, says EC2"
-    if answer.get("endangered"):
-        own = answer["endangered"]
-        yield f"a move to this node would throw off {own}, an Elastic IP of its own"
-    if answer.get("metadata", "ok") != "ok":
-        since = _for(_seconds(answer, "metadata"))
-        yield f"the metadata service does not answer{since}: {answer['metadata']}"
-    if answer.get("keeping", "ok") != "ok":
-        yield f"the state folder cannot be written: {answer['keeping']}"
+    yield from wrong_with(answer, "endangered", "metadata", "keeping")
     failing = set(answer["failing_checks"]) - set(report["health"]["failing"])
     for name in sorted(failing):
         yield f"failing check: {name}"
@@ -91,21 +94,17 @@ def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterat
     url = answer.get("ways", {}).get("function_url", "none")
     if url not in ("ok", "none"):
         yield f"the function's URL did not take the last urgent report: {url}"
-    if answer.get("passed_over"):
-        yield (
-            f"the control plane had report {answer['passed_over']} of this node, ahead of the"
-            " agent's own; it goes on above that"
-        )
+    yield from wrong_with(answer, "passed_over")
 
 
-def _seconds(answer: Mapping[str, Any], key: str) -> float | None:
-    """For how long something has been so, None where that is not known."""
-    lasts: float | None = answer.get("lasts_seconds", {}).get(key)
-    return lasts
+def _for(answer: Mapping[str, Any], key: str) -> str:
+    seconds = answer.get("lasts_seconds", {}).get(key)
+    return "" if seconds is None else f" (for {span(round(seconds))})"
 
 
-def _for(seconds: float | None) -> str:
-    if seconds is None:
-        return ""
-    minutes = int(seconds) // 60
-    return f" (for {seconds:.0f} s)" if minutes < 3 else f" (for {minutes} min)"  # noqa: PLR2004
+def span(seconds: int) -> str:
+    """A duration, in the largest unit of which it has three."""
+    for size, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
+        if seconds >= 3 * size:
+            return f"{seconds // size} {unit}"
+    return f"{seconds} s"

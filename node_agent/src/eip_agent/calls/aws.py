@@ -14,15 +14,13 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from eip_contract.document import read_object
 
 from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
 from eip_agent.calls.ways import Way, Ways
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 THROTTLED = ("Throttl", "TooManyRequests", "ProvisionedThroughputExceeded", "RequestLimitExceeded")
 _OK, _TOO_MANY, _SERVER_ERROR = 200, 429, 500

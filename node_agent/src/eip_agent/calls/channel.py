@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from eip_agent.calls.sockets import read_until
 from eip_agent.calls.ways import source_towards
 
 NO_WAY = ("dns", "connect", "tls")
@@ -205,13 +206,7 @@ class Channel:
         """
         place = f"{self._name}:{self._connection.port}"
         sock.sendall(f"CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n\r\n".encode())
-        deadline, answer = time.monotonic() + self._read_seconds, b""
-        while b"\r\n\r\n" not in answer and len(answer) < _MOST_GREETING_BYTES:
-            sock.settimeout(max(0.001, deadline - time.monotonic()))
-            part = sock.recv(_MOST_GREETING_BYTES)
-            if not part:
-                break
-            answer += part
+        answer = read_until(b"\r\n\r\n", sock, self._read_seconds, _MOST_GREETING_BYTES)
         sock.settimeout(self._connect_seconds)
         line = answer.partition(b"\r\n")[0].decode("ascii", "replace")
         if not re.match(r"HTTP/1\.[01] 2[0-9][0-9]\b", line):

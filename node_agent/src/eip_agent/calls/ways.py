@@ -10,41 +10,27 @@ import ipaddress
 import socket
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 DEFAULT_DOMAIN = "amazonaws.com"
-DUALSTACK_DOMAINS: Mapping[str, str] = {
-    "amazonaws.com": "api.aws",
-    "amazonaws.com.cn": "api.amazonwebservices.com.cn",
-    "amazonaws.eu": "api.amazonwebservices.eu",
-    "c2s.ic.gov": "api.aws.ic.gov",
-    "sc2s.sgov.gov": "api.aws.scloud",
-    "cloud.adc-e.uk": "api.cloud-aws.adc-e.uk",
-    "csp.hci.ic.gov": "api.aws.hci.ic.gov",
+_PARTITIONS = {
+    "cn-": ("amazonaws.com.cn", "api.amazonwebservices.com.cn"),
+    "eusc-": ("amazonaws.eu", "api.amazonwebservices.eu"),
+    "us-iso-": ("c2s.ic.gov", "api.aws.ic.gov"),
+    "us-isob-": ("sc2s.sgov.gov", "api.aws.scloud"),
+    "eu-isoe-": ("cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"),
+    "us-isof-": ("csp.hci.ic.gov", "api.aws.hci.ic.gov"),
+    "": (DEFAULT_DOMAIN, "api.aws"),
 }
-"""For a partition's own domain, as the metadata service tells it, the one of its dual-stack names:
+"""By how the names of a partition's regions begin, its classic and its dual-stack domain:
 https://docs.aws.amazon.com/general/latest/gr/rande.html#dual-stack-endpoints"""
 
 _DECIDE_AGAIN_SECONDS = 600.0
 _ANY_IPV6 = ("2600::", 443)
 """An address of the internet. Nothing is sent there: only the route to it is looked up."""
-
-
-_DOMAINS: Mapping[str, str] = {
-    "cn-": "amazonaws.com.cn",
-    "eusc-": "amazonaws.eu",
-    "us-iso-": "c2s.ic.gov",
-    "us-isob-": "sc2s.sgov.gov",
-    "eu-isoe-": "cloud.adc-e.uk",
-    "us-isof-": "csp.hci.ic.gov",
-}
-"""By how the names of a partition's regions begin, its domain; all others are in amazonaws.com."""
 
 
 @dataclass(frozen=True)
@@ -108,8 +94,7 @@ class Ways:
 
 def domain_of(region: str) -> str:
     """The domain of a region's names, where neither settings nor metadata service tell it."""
-    found = (domain for begin, domain in _DOMAINS.items() if region.startswith(begin))
-    return next(found, DEFAULT_DOMAIN)
+    return next(domain for begin, (domain, _) in _PARTITIONS.items() if region.startswith(begin))
 
 
 def classic_url(service: str, settings: Settings) -> str:
@@ -120,7 +105,7 @@ def classic_url(service: str, settings: Settings) -> str:
 
 def dualstack_url(service: str, settings: Settings) -> str:
     """The name for IPv4 and IPv6, "" where none is known for this partition."""
-    domain = DUALSTACK_DOMAINS.get(settings.domain or domain_of(settings.region))
+    domain = dict(_PARTITIONS.values()).get(settings.domain or domain_of(settings.region))
     return f"https://{service}.{settings.region}.{domain}" if domain else ""
 
 

@@ -10,9 +10,10 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 
 from eip_agent.doctor.finding import Finding, note, ok, warning
+from eip_agent.settings import Settings
 
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
-_NAME, _DEFAULT_SOCKET = "/eip-agent-alert", "/run/eip-agent/agent.sock"
+_NAME, _DEFAULT_SOCKET = "/eip-agent-alert", Settings.socket
 _CHECK = "Pacemaker alert"
 _WANTED = ("nodes", "resources")
 _FALSE = ("false", "no", "off", "0", "n")
@@ -56,13 +57,8 @@ def _faults(alert: ET.Element, name: str, socket: str) -> Iterator[tuple[str, st
         todo = f"cibadmin --delete --xpath \"//alert[@id='{name}']/select\""
         yield text, todo
     recipients = alert.findall("recipient")
-    if recipients and not any(r.get("value") == socket and not _is_off(r) for r in recipients):
-        yield from _no_recipient(recipients, name, socket)
-
-
-def _no_recipient(
-    recipients: list[ET.Element], name: str, socket: str
-) -> Iterator[tuple[str, str]]:
+    if any(r.get("value") == socket and not _is_off(r) for r in recipients):
+        return
     for recipient in recipients:
         value, identity = recipient.get("value", ""), recipient.get("id", "?")
         if value == socket:
@@ -70,10 +66,7 @@ def _no_recipient(
             yield text, f"pcs alert recipient update {identity} meta enabled=true"
         else:
             text = f"{name} has the recipient {value!a}, which is taken for the agent's socket"
-            yield (
-                text,
-                f"pcs alert recipient remove {identity}; other recipients want another alert",
-            )
+            yield text, f"pcs alert recipient remove {identity}; it needs an alert of its own"
 
 
 def _left_out(select: ET.Element | None) -> list[str]:

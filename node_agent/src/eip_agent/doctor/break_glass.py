@@ -11,7 +11,7 @@ import json
 import re
 import shlex
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from eip_contract.by_hand import clear_command, move_command, start_command
 from eip_contract.fields import IPV4, NAME
@@ -19,19 +19,15 @@ from eip_contract.state_item import NO_PRIVATE_IP
 
 from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable
+from eip_agent.answer.troubles import span
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.observe.corosync import CommandLinks, NoReadingError
 from eip_agent.observe.looking import Looking
 from eip_agent.observe.metadata import MetadataService
 from eip_agent.remember.last_known import LastKnown, path_of, read_last_known
+from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import REGION, Settings
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from eip_agent.remember.sight import PacemakerView
-
-_MINUTE, _HOUR, _DAY = 60, 3600, 86_400
 _NO_IDS = """this node knows no ids of cluster {cluster}: {why}.
 EC2 knows them:
   aws ec2 describe-addresses --filters Name=tag:eip-arbiter:cluster,Values={cluster}
@@ -184,34 +180,20 @@ _ABOUT: Mapping[bool | None, str] = {
 
 
 def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
-    lines = [f"What {node} knows of cluster {cluster} is {_for(age)} old.", ""]
+    lines = [f"What {node} knows of cluster {cluster} is {span(age)} old."]
     for each in advice:
-        lines += [f"{each.public_ip or 'No address'} ({each.resource}): {each.known}"]
+        lines += ["", f"{each.public_ip or 'No address'} ({each.resource}): {each.known}"]
         lines += [f"  {each.holder}"] if each.holder else []
         if each.ec2:
             lines += [f"  To bring it to {node}:"]
-            first = "Pacemaker starts it here already, which waits for the address."
-            lines += (
-                _step(1, "here, as root:", each.pacemaker) if each.pacemaker else [f"  {first}"]
-            )
-            text = "within a minute, where you have EC2's rights:"
-            lines += _step(2 if each.pacemaker else 1, text, each.ec2)
-        if each.then:
-            text = "once that has succeeded, here as root, since no node sees where routes lead:"
-            lines += _step(3 if each.pacemaker else 2, text, each.then)
-        if each.afterwards:
-            text = "once it runs here, so that it may go back one day:"
-            lines += _step(4 if each.then else 3, text, each.afterwards)
-        lines += [""]
-    return "\n".join(printable(line) for line in lines) + "\n" + _END
-
-
-def _step(number: int, text: str, command: str) -> list[str]:
-    return [f"  {number}. {text}", f"     {command}"]
-
-
-def _for(seconds: int) -> str:
-    for unit, name in ((_DAY, "days"), (_HOUR, "h"), (_MINUTE, "min")):
-        if seconds >= 2 * unit:
-            return f"{seconds // unit} {name}"
-    return f"{seconds} s"
+        if each.ec2 and not each.pacemaker:
+            lines += ["  Pacemaker starts it here already, which waits for the address."]
+        steps = {
+            "here, as root": each.pacemaker,
+            "within a minute, where you have EC2's rights": each.ec2,
+            "once that has succeeded, here as root, as no node sees where routes lead": each.then,
+            "once it runs here, so that it may go back one day": each.afterwards,
+        }
+        for number, when in enumerate(filter(steps.get, steps), 1):
+            lines += [f"  {number}. {when}:", f"     {steps[when]}"]
+    return "\n".join(map(printable, [*lines, "", _END]))

@@ -28,6 +28,7 @@ _RIVALS = (
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
 _TWO_NODES = 2
+_QUORUM, _FENCE = "Corosync quorum", "Pacemaker fencing"
 _NEWER_NAME = "fencing-enabled"
 _FENCING = re.compile("stonith|fenc", re.IGNORECASE)
 _LOGGED = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTILINE)
@@ -71,16 +72,15 @@ def _token(token_ms: int, consensus_ms: int) -> Finding:
 
 
 def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:
-    check = "Corosync quorum"
     if two_node and nodes > _TWO_NODES:
         text = f"two_node is set, but there are {nodes} nodes: each of them alone is quorate"
-        return failure(check, text, "remove two_node from corosync.conf")
+        return failure(_QUORUM, text, "remove two_node from corosync.conf")
     if nodes < _TWO_NODES:
         text = "there is no other node in corosync.conf"
-        return failure(check, text, "add the other nodes to the nodelist")
+        return failure(_QUORUM, text, "add the other nodes to the nodelist")
     if "Quorate:          Yes" not in quorum:
         text = "this node is not quorate now"
-        return warning(check, text, "look at corosync-quorumtool -s and the links")
+        return warning(_QUORUM, text, "look at corosync-quorumtool -s and the links")
     kind = "two_node" if two_node else "a majority"
     kind = "a quorum device" if "Qdevice" in quorum else kind
     return _lasting(f"{nodes} nodes, by {kind}; quorate", quorum, policy)
@@ -88,21 +88,20 @@ def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:
 
 def _lasting(text: str, quorum: str, policy: str) -> Finding:
     """Whether the rest stays quorate when a node fails, counted in Corosync's votes."""
-    check = "Corosync quorum"
     without = {node: quorate_without(quorum, [node]) for node in members(quorum)}
     needed = [f"{node}" for node, quorate in without.items() if quorate is False]
     if None in without.values():
         text += "; which of them are without the others is for Corosync to say then"
-        return note(check, text)
+        return note(_QUORUM, text)
     if len(without) < _TWO_NODES or not needed:
-        return ok(check, text)
+        return ok(_QUORUM, text)
     text = f"{text}, but not without node {' or '.join(needed)}"
     if policy == "ignore":
-        return note(check, f"{text}; no-quorum-policy is ignore, so that Pacemaker goes on")
+        return note(_QUORUM, f"{text}; no-quorum-policy is ignore, so that Pacemaker goes on")
     todo = "see corosync-quorumtool -s: all nodes, and the quorum device, have to vote"
     if len(without) == _TWO_NODES and "Qdevice" not in quorum:
         todo = "set two_node: 1 in corosync.conf, section quorum"
-    return (failure if len(needed) == len(without) else warning)(check, text, todo)
+    return (failure if len(needed) == len(without) else warning)(_QUORUM, text, todo)
 
 
 def check_pacemaker(cib: Cib, view: PacemakerView, holders: Mapping[str, str]) -> Iterator[Finding]:
@@ -144,7 +143,7 @@ def _properties(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
 
 def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
     """Fencing may be by devices or by the watchdog alone: Pacemaker itself tells if it has any."""
-    check, complaints = "Pacemaker fencing", _complaints(cib)
+    complaints = _complaints(cib)
     name = fencing_option(cib.shown)
     enabled = options_of(cib.shown).get(name)
     about_fencing = [text for text in complaints if _FENCING.search(text)]
@@ -153,18 +152,18 @@ def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
         todo = f"configure fencing, or pcs property set {name}=false"
         if name != _NEWER_NAME and cib.option(_NEWER_NAME):
             text += f"; {_NEWER_NAME} is set, but this version of Pacemaker does not know it"
-        yield failure(check, text, todo)
+        yield failure(_FENCE, text, todo)
     elif complaints:
         text = f"crm_verify finds errors, the first: {complaints[0]}"
         todo = "mend what crm_verify --live-check --verbose says"
         yield warning("Pacemaker configuration", text, todo)
     if enabled == "false":
         text = "no fencing: the arbiter keeps the address on one node, but it fences no data"
-        yield note(check, text, "keep STONITH where nodes share state")
+        yield note(_FENCE, text, "keep STONITH where nodes share state")
     elif enabled == "true" and not about_fencing:
         yield from _fencers(cib, view)
     elif enabled is None:
-        yield warning(check, "crm_mon does not say whether it is enabled", "look at pcs property")
+        yield warning(_FENCE, "crm_mon does not say whether it is enabled", "look at pcs property")
 
 
 def _complaints(cib: Cib) -> list[str]:
@@ -176,18 +175,15 @@ def _complaints(cib: Cib) -> list[str]:
 def _fencers(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
     """Pacemaker has no complaint even of a device that fences nobody."""
     check_whole(cib.root)
-    check, fencers = (
-        "Pacemaker fencing",
-        Fencers(Simulation(cib, cib.shown, cib.settings.resources)),
-    )
+    fencers = Fencers(Simulation(cib, cib.shown, cib.settings.resources))
     verdicts = {node: fencers.fence(Case(frozenset({node}), True), node) for node in view.members}
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
     for level, verdict in ((failure, False), (warning, None)):
         whys = sorted({why for able, why in verdicts.values() if able is verdict})
         if whys:
-            yield level(check, "; ".join(whys), todo)
+            yield level(_FENCE, "; ".join(whys), todo)
     if verdicts and all(able for able, _ in verdicts.values()):
-        yield ok(check, f"enabled, and each node would be fenced: {', '.join(sorted(verdicts))}")
+        yield ok(_FENCE, f"enabled, and each node would be fenced: {', '.join(sorted(verdicts))}")
 
 
 def _health(cib: Cib) -> Iterator[Finding]:

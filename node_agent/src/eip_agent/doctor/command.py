@@ -10,7 +10,7 @@ import shlex
 import sys
 import tempfile
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable
@@ -21,10 +21,8 @@ from eip_agent.doctor.finding import Finding, exit_status, failure, ok, worst
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.looking import Looking
 from eip_agent.observe.pacemaker import options_of
+from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings, SettingsError, load_settings
-
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import PacemakerView
 
 _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
 
@@ -121,11 +119,8 @@ def page(findings: list[Finding], *, colours: bool) -> str:
         lines.append(f"{level}  {finding.check.ljust(width)}  {printable(finding.found)}")
         if finding.todo:
             lines.append(f"{'':7}  {'':{width}}  -> {printable(finding.todo)}")
-    counts = {level: sum(f.level == level for f in findings) for level in _COLOURS}
     verdicts = {
-        "failure": f"{counts['failure']} of these break a failover",
+        "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
         "warning": "a failover works; mind the warnings",
     }
-    lines.append("")
-    lines.append(verdicts.get(worst(findings), "a failover would work"))
-    return "\n".join(lines) + "\n"
+    return "\n".join([*lines, "", verdicts.get(worst(findings), "a failover would work"), ""])

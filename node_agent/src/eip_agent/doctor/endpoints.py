@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from eip_agent.calls.aws import Clock, Endpoint, Keys
 from eip_agent.calls.channel import Channel, ExchangeError
 from eip_agent.calls.ways import Ways
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import remedy
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 SERVICES = {"events": "EventBridge", "dynamodb": "DynamoDB"}
 _OVERTAKEN = "stale"

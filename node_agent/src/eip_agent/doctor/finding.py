@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-LEVELS = ("ok", "note", "warning", "failure")
-"""From harmless to what breaks a failover; a note is for people and needs no action."""
-
 _EXIT_STATUS = {"ok": 0, "note": 0, "warning": 2, "failure": 1}
+"""The levels, from harmless to what breaks a failover; a note needs no action."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +41,7 @@ def failure(check: str, found: str, todo: str) -> Finding:
 
 def worst(findings: Iterable[Finding]) -> str:
     """The weightiest level among findings."""
-    return max((finding.level for finding in findings), key=LEVELS.index, default="ok")
+    return max((finding.level for finding in findings), key=list(_EXIT_STATUS).index, default="ok")
 
 
 def exit_status(findings: Iterable[Finding]) -> int:

@@ -5,56 +5,41 @@ from __future__ import annotations
 import re
 import stat
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from eip_agent import __version__
+from eip_agent.answer.troubles import wrong_with
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import DYNAMODB, EVENTS, remedy
+from eip_agent.remember.sight import PacemakerView
 
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import PacemakerView
-
-_OLDEST_PACEMAKER, _WELL_KNOWN_PACEMAKER = (2, 0, 3), (2, 1, 3)
-"""`crm_mon --output-as=xml` is there since the first, `multiple-active=stop_unexpected` since the
-second."""
-
-_OLDEST_COROSYNC = (3, 1, 1)
+_RESTARTS = "after Corosync dies, what runs beside the address is restarted on the good node too"
+_VERSIONS = {
+    "Pacemaker version": [
+        ((2, 0, 3), "failure", "does not tell its view in a form that the agent can read"),
+        ((2, 1, 3), "note", f"does not know multiple-active=stop_unexpected: {_RESTARTS}"),
+    ],
+    "Corosync version": [((3, 1, 1), "warning", "cannot show its links, which tell of a loss")],
+}
+"""What is wrong with a version that is older than these."""
 _START = "systemctl enable --now eip-agent"
 
 
 def check_versions(pacemaker: str, corosync: str) -> Iterator[Finding]:
     """Judges the outputs of `crm_mon --version` and `corosync -v`."""
-    found = _version(pacemaker)
-    if found is None:
-        yield warning("Pacemaker version", "crm_mon does not tell", "install pacemaker-cli-utils")
-    elif found < _OLDEST_PACEMAKER:
-        text = f"{_dotted(found)} does not tell its view in a form that the agent can read"
-        yield failure("Pacemaker version", text, "upgrade to Pacemaker 2.0.3 or newer")
-    elif found < _WELL_KNOWN_PACEMAKER:
-        text = (
-            f"{_dotted(found)} does not know multiple-active=stop_unexpected: after a Corosync that"
-        )
-        text += " died, what runs beside the address is restarted on the good node as well"
-        yield note("Pacemaker version", text, "Pacemaker 2.1.3 and newer know it")
-    else:
-        yield ok("Pacemaker version", _dotted(found))
-    found = _version(corosync)
-    if found is None:
-        yield warning("Corosync version", "corosync does not tell", "install corosync")
-    elif found < _OLDEST_COROSYNC:
-        text = f"{_dotted(found)} cannot show its links, which tell of a loss early"
-        yield warning("Corosync version", text, "upgrade to Corosync 3.1.1 or newer")
-    else:
-        yield ok("Corosync version", _dotted(found))
+    yield _version("Pacemaker version", pacemaker, "pacemaker-cli-utils")
+    yield _version("Corosync version", corosync, "corosync")
 
 
-def _version(text: str) -> tuple[int, ...] | None:
-    found = re.search(r"\b([0-9]+(?:\.[0-9]+)+)", text)
-    return tuple(int(part) for part in found[1].split(".")) if found else None
-
-
-def _dotted(version: tuple[int, ...]) -> str:
-    return ".".join(map(str, version))
+def _version(check: str, output: str, package: str) -> Finding:
+    found = re.search(r"\b[0-9]+(?:\.[0-9]+)+", output)
+    if not found:
+        return warning(check, "its command does not tell", f"install {package}")
+    for oldest, level, lack in _VERSIONS[check]:
+        if tuple(map(int, found[0].split("."))) < oldest:
+            todo = f"upgrade to {'.'.join(map(str, oldest))} or newer"
+            return Finding(level, check, f"{found[0]} {lack}", todo)
+    return ok(check, found[0])
 
 
 def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
@@ -65,26 +50,20 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
         yield warning("Agent", text, "systemctl restart eip-agent")
     else:
         yield ok("Agent", f"version {running} runs")
-    if answer.get("passed_over"):
-        text = f"the control plane had report {answer['passed_over']} of this node, ahead of the"
-        text += " agent's own; it goes on above that"
+    for text in wrong_with(answer, "passed_over"):
         todo = "look at the clock, and whether another agent reports as this instance"
         yield warning("Agent", text, todo)
-    for check, key, of in (
-        ("Publishing", "publishing", EVENTS),
-        ("Reading the state", "reading", DYNAMODB),
-    ):
-        if answer[key] != "ok":
-            yield failure(check, f"fails now: {answer[key]}", remedy(answer[key], of))
+    for text in wrong_with(answer, "publishing"):
+        yield failure("Publishing", text, remedy(answer["publishing"], EVENTS))
+    for text in wrong_with(answer, "reading"):
+        yield failure("Reading the state", text, remedy(answer["reading"], DYNAMODB))
     if answer["publishing"] == "ok" and answer["reports_sent"]:
         yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
     elif answer["publishing"] == "ok":
         text = "EventBridge has taken no report of this agent so far, nor refused one"
         yield failure("Publishing", text, "wait some seconds, then run doctor again")
-    if answer.get("keeping", "ok") != "ok":
-        text = f"the state folder cannot be written ({answer['keeping']}):"
-        text += " `eip-agent break-glass` needs it"
-        yield warning("Agent", text, "look at the disk, and at `state_dir`")
+    for text in wrong_with(answer, "keeping"):
+        yield warning("Agent", text, "look at the disk, and at `state_dir`: break-glass needs it")
     down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
     if down:
         text = f"do not reach node {', '.join(down)}"

@@ -7,6 +7,7 @@ running agent's own reports are the proof.
 from __future__ import annotations
 
 import calendar
+import contextlib
 import dataclasses
 import email.utils
 import os
@@ -14,42 +15,30 @@ import socket
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
-from eip_contract.state_item import NO_PRIVATE_IP
+from eip_contract.state_item import ClusterStatus
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.ways import source_towards
+from eip_agent.doctor.addresses import CLUSTER_TAG, judge_addresses
 from eip_agent.doctor.endpoints import SERVICES, try_endpoints, try_second_way
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.doctor.overlay import judge_overlay
 from eip_agent.doctor.remedies import CLOCK, DYNAMODB, METADATA, remedy
-from eip_agent.doctor.way import Facts, independent_of, judge_own, judge_way
+from eip_agent.doctor.way import Facts, independent_of, judge_way
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
+from eip_agent.settings import Settings
 
-if TYPE_CHECKING:
-    from eip_contract.state_item import ClusterStatus
-
-    from eip_agent.settings import Settings
-
-CLUSTER_TAG = "eip-arbiter:cluster"
 _SENT_MEANWHILE = 1000
 """So many reports an agent cannot send while the doctor works."""
 
 _SKEW_SECONDS, _SIGNATURE_SECONDS = 30.0, 300.0
 _NOBODY = 65534
 _CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
-_NO_PLACE = {
-    False: "assign one: aws ec2 assign-private-ip-addresses, or correct the address's tag "
-    "eip-arbiter:private-ip-index",
-    True: "aws ec2 modify-network-interface-attribute --no-source-dest-check "
-    "--network-interface-id ...",
-}
-"""What to do where an address cannot come here; by whether it is an overlay address."""
 _PROXIES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
 
 
@@ -76,16 +65,10 @@ def examine(
     findings.append(judge_clock(dates[0], time.time()))
     status = _read_table(findings, settings, keyring)
     findings.append(try_second_way(settings, keyring, answer))
+    peers = {name: channel.peer for name, channel in reached.items()}
+    facts = Facts(peers, (), source=source_of(peers.values()))
     if status is not None and identity is not None:
         findings += judge_status(status, settings, identity.instance_id, answer)
-        findings += judge_overlay(status, identity.instance_id)
-    try:
-        interfaces = service.interfaces()
-    except ExchangeError:
-        return findings  # said already
-    peers = {name: channel.peer for name, channel in reached.items()}
-    facts = Facts(peers, interfaces, source=source_of(peers.values()))
-    if status is not None and identity is not None:
         elastic = frozenset(a.shown_ip for a in status.addresses.values() if a.shown_ip)
         facts = dataclasses.replace(
             facts,
@@ -94,8 +77,9 @@ def examine(
             own=status.own_elastic_ips.get(identity.instance_id, {}),
             endangered=status.endangered.get(identity.instance_id, ""),
         )
-    endangered = judge_own(facts)
-    return [*findings, judge_way(facts), *([endangered] if endangered else [])]
+    with contextlib.suppress(ExchangeError):  # said already
+        findings.append(judge_way(dataclasses.replace(facts, interfaces=service.interfaces())))
+    return findings
 
 
 def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:
@@ -207,29 +191,10 @@ def _read_table(
 
 
 def judge_status(
-    status: ClusterStatus,
-    settings: Settings,
-    instance_id: str,
-    answer: Mapping[str, Any] | None,
+    status: ClusterStatus, settings: Settings, instance_id: str, answer: Mapping[str, Any] | None
 ) -> Iterator[Finding]:
     """Judges what the control plane knows of this node, of the others, and of its addresses."""
-    for resource in settings.resources:
-        address = status.addresses.get(resource)
-        if address is None:
-            todo = f"tag the Elastic IP: {CLUSTER_TAG} = {settings.cluster_id}"
-            todo += f", eip-arbiter:resource = {resource}" if resource != "eip" else ""
-            todo += "; for an overlay address, tag its route tables"
-            text = f"the control plane knows no address for resource {resource}"
-            yield failure("Address", text, todo)
-            continue
-        holder = status.node_names.get(address.holder or "", address.holder) or "nobody"
-        text = f"{address.public_ip} of {resource} is held by {holder}, term {address.term}"
-        lacks = status.lacks_place(instance_id, resource)
-        if not lacks:
-            yield ok("Address", text)
-            continue
-        text += f"; it cannot come to this instance, which {lacks}, says EC2"
-        yield warning("Address", text, _NO_PLACE[address.private_ip_index == NO_PRIVATE_IP])
+    yield from judge_addresses(status, settings, instance_id)
     if status.paused_until_ms > time.time() * 1000:
         until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
         text = f"{settings.cluster_id} is paused until {until}: no address moves by itself"

@@ -5,16 +5,13 @@ from __future__ import annotations
 import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
 from eip_agent.observe.scheduler import answers, unanswered
-
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Chance
 
 START_TIMEOUT_SECONDS, LEAST_START_TIMEOUT_SECONDS = 60.0, 20.0
 """What a start should have, and what the arbiter's times need: see docs/timing.md."""
@@ -78,8 +75,7 @@ def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Fin
         todo = f"pcs resource meta {of}" if of else "pcs resource defaults update"
         yield warning(check, text, f"{todo} resource-stickiness=INFINITY")
     yield from _kept_from_running(cib, name, copies)
-    yield from _everywhere(cib, name, top)
-    yield from _remote(cib, name, top)
+    yield from _misplaced(cib, name, top)
     ours = {base_name(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
     if not ours:
         yield note(check, f"watched as it is, without {RESOURCE_AGENT}")
@@ -142,27 +138,21 @@ def _carrier(cib: Cib, resource: str, name: str) -> str:
     return resource if cib.root.find(f"configuration/rsc_defaults/{where}") is None else ""
 
 
-def _everywhere(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
-    """A clone or a bundle that runs on several nodes at once: none of them is the address's."""
-    check = f"Resource {name}"
-    text = "it runs on several nodes at once: no node is the one that its address belongs to"
+def _missing_limits(cib: Cib, name: str, top: ET.Element) -> Iterator[str]:
+    """What would keep a clone or a bundle to one node, as arguments of `pcs resource`."""
     outer = base_name(top)
     if top.tag == "clone" and _instances(top) > 1:
         promoted = cib.meta(outer, "promoted-max") or cib.meta(outer, "master-max")
         if top.get("multi_state") != "true":
-            todo = f"pcs resource meta {outer} clone-max=1; or watch another"
-            yield warning(check, text, todo)
+            yield f"meta {outer} clone-max=1"
         elif promoted not in ("", "1"):
-            yield warning(
-                check, text, f"pcs resource meta {outer} promoted-max=1; or watch another"
-            )
+            yield f"meta {outer} promoted-max=1"
     if top.tag == "bundle" and len(top.findall("replica")) > 1:
         container = next(iter(cib.root.find(f".//bundle[@id='{outer}']") or ()), None)
         values = {} if container is None else container.attrib
         # With promoted replicas only the primitive tells which one is promoted.
         if values.get("promoted-max", values.get("masters")) != "1" or name == outer:
-            todo = f"pcs resource bundle update {outer} container replicas=1; or watch another"
-            yield warning(check, text, todo)
+            yield f"bundle update {outer} container replicas=1"
 
 
 def _instances(clone: ET.Element) -> int:
@@ -174,8 +164,11 @@ def _instances(clone: ET.Element) -> int:
     )
 
 
-def _remote(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
-    """A resource on a remote or guest node, where there is no Corosync and so no agent."""
+def _misplaced(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
+    """A resource on several nodes, or on a remote or guest node, which has no agent."""
+    for limit in _missing_limits(cib, name, top):
+        text = "it runs on several nodes at once: no node is the one that its address belongs to"
+        yield warning(f"Resource {name}", text, f"pcs resource {limit}; or watch another")
     nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='remote']")}
     found = sorted(nodes & placed_on(cib.shown, name))
     if found and top.tag != "bundle":

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from eip_agent.answer.troubles import wrong_with
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.resources import TRUE, chances_of
 from eip_agent.observe.cib import Cib, parsed
-from eip_agent.remember.sight import Chance
-
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import PacemakerView
+from eip_agent.remember.sight import Chance, PacemakerView
 
 USER = "eip-agent"
 RIGHTS = "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
@@ -25,15 +23,11 @@ _WRITTEN = ("configuration/constraints", "status")
 def judge_agents_sight(answer: Mapping[str, Any], view: PacemakerView) -> Iterator[Finding]:
     """Compares the running agent's own word with what the doctor was just shown."""
     check = "The agent's sight"
-    trouble = answer.get("looking", "ok")
     report = answer.get("report") or {}
     theirs = report.get("pacemaker", {}).get("state", "unknown")
-    if trouble != "ok":
-        text = f"the agent cannot read Pacemaker: {trouble}"
-        todo = (
-            "have Pacemaker's ACLs let it read the CIB, where they are on; journalctl -u eip-agent"
-        )
-        yield failure(check, text, todo)
+    if blind := wrong_with(answer, "looking"):
+        todo = "if Pacemaker's ACLs are on, let the agent read the CIB; journalctl -u eip-agent"
+        yield failure(check, blind[0], todo)
     elif report and theirs in ("unknown", "offline") and view.state not in ("unknown", "offline"):
         text = f"you see this node {view.state}, but the agent sees it {theirs}"
         yield failure(check, text, "journalctl -u eip-agent; look at Pacemaker's ACLs")
@@ -51,19 +45,18 @@ def judge_acls(cib: Cib) -> Iterator[Finding]:
         return
     access = cib.ask(cib.settings.cibadmin, "--query", "--user", USER, "--show-access=namespace")
     marked = parsed(access.output, "cibadmin")
-    denied = _first(marked, "denied")
-    if denied is not None:
-        wrong = _misled(cib)
-        if wrong:
-            text = f"ACLs are on, and hide {denied} from the user {USER}: the agent sees too little"
-            yield failure(check, f"{text} of what decides where {wrong} runs", _permit(cib))
-            return
+    hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
+    denied = next(hidden, "").rpartition("}")[2]
+    if denied and (wrong := _misled(cib)):
+        text = f"ACLs are on, and hide {denied} from the user {USER}: the agent sees too little"
+        yield failure(check, f"{text} of what decides where {wrong} runs", _permit(cib))
+        return
     refused = [path for path in _WRITTEN if not _writable(marked, path)]
     if refused:
         text = f"ACLs are on, and the user {USER} may read, but not write {' and '.join(refused)}:"
         text += " it can neither follow an order nor forget a refused start"
         yield failure(check, text, _permit(cib))
-    elif denied is not None:
+    elif denied:
         text = f"ACLs are on, and hide {denied} from the user {USER}, which changes no answer"
         yield ok(check, text)
     else:
@@ -108,14 +101,6 @@ def judge_name(pacemakers: str, trouble: str, settings_name: str) -> Iterator[Fi
         yield note(check, f"{text}; taken for {settings_name}")
     elif pacemakers.lower() != settings_name.lower():
         yield note(check, f"Pacemaker calls this node {pacemakers}, not {settings_name}")
-
-
-def _first(marked: ET.Element, mark: str) -> str | None:
-    """The first element that is marked so; those below it share its mark until another one."""
-    for element in marked.iter():
-        if element.tag.startswith(f"{{{_NAMESPACE}{mark}}}"):
-            return element.tag.rpartition("}")[2]
-    return None
 
 
 def _writable(marked: ET.Element, path: str) -> bool:

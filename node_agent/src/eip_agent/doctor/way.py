@@ -84,21 +84,10 @@ def _public(f: Facts) -> frozenset[str]:
     )
 
 
-def judge_own(f: Facts) -> Finding | None:
-    """Tells of an Elastic IP of the node's own that a move would throw off."""
-    if not f.endangered:
-        return None
-    text = f"a move to this node would throw {f.endangered} off, which is none of the cluster's"
-    todo = "move it to another private address of this node, or take it off"
-    return failure("Own Elastic IP", text, todo)
-
-
 def _taken_away(f: Facts, own: str) -> Finding:
     """The way is by a public IPv4 address that a move takes away."""
-    if f.own.get(f.source):
-        text = (
-            f"by {f.own[f.source]}, an Elastic IP of its own: EC2 takes it off when the cluster's"
-        )
+    if elastic := f.own.get(f.source):
+        text = f"by {elastic}, an Elastic IP of its own: EC2 takes it off when the cluster's"
         text += " comes to the same private address, and does not give it back"
         return warning(CHECK, text, _ADVICE)
     text = f"by the public IPv4 address {own}, which EC2 takes away when the Elastic IP comes"

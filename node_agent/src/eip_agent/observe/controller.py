@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 
-from eip_agent.calls.listeners import ADDRESS_BYTES, listener
+from eip_agent.calls.sockets import ADDRESS_BYTES, listener
 
 _SOCKETS = (b"\0crmd".ljust(ADDRESS_BYTES, b"\0"), b"/run/crmd")
 """Where the controller listens, by libqb's default and with its socket files."""

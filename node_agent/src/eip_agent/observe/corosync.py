@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from eip_agent.calls.commands import ended
-from eip_agent.calls.listeners import ADDRESS_BYTES, listener
+from eip_agent.calls.sockets import ADDRESS_BYTES, listener
 
 try:
     import ctypes

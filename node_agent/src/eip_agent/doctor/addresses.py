@@ -1,0 +1,61 @@
+"""Judges the addresses: whether they can come here, and whether this machine would answer."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+
+from eip_contract.state_item import ClusterStatus
+
+from eip_agent.answer.troubles import wrong_with
+from eip_agent.calls.ways import source_towards
+from eip_agent.doctor.finding import Finding, failure, ok, warning
+from eip_agent.settings import Settings
+
+CLUSTER_TAG = "eip-arbiter:cluster"
+_ANY_PORT = 9
+_NO_PLACE = {
+    False: "assign one: aws ec2 assign-private-ip-addresses, or correct the address's tag "
+    "eip-arbiter:private-ip-index",
+    True: "aws ec2 modify-network-interface-attribute --no-source-dest-check "
+    "--network-interface-id ...",
+}
+"""What to do where an address cannot come here; by whether it is an overlay address."""
+
+
+def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Iterator[Finding]:
+    """Judges each address for the instance `here`."""
+    for resource in sorted(set(settings.resources) - set(status.addresses)):
+        todo = f"tag the Elastic IP: {CLUSTER_TAG} = {settings.cluster_id}"
+        todo += f", eip-arbiter:resource = {resource}" if resource != "eip" else ""
+        todo += "; for an overlay address, tag its route tables"
+        text = f"the control plane knows no address for resource {resource}"
+        yield failure("Address", text, todo)
+    for resource, address in status.addresses.items():
+        ip, is_overlay = address.public_ip, not address.shown_ip
+        holder = status.node_names.get(address.holder or "", address.holder) or "nobody"
+        text = f"{ip} of {resource} is held by {holder}, term {address.term}"
+        if resource in settings.resources and (lacks := status.lacks_place(here, resource)):
+            text += f"; it cannot come to this instance, which {lacks}, says EC2"
+            yield warning("Address", text, _NO_PLACE[is_overlay])
+        elif resource in settings.resources:
+            yield ok("Address", text)
+        if is_overlay and not ip.startswith("pl-"):  # only EC2 knows what is in a prefix list
+            yield _overlay(ip, resource, holder, is_holder=address.holder == here)
+    for text in wrong_with({"endangered": status.endangered.get(here)}, "endangered"):
+        yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
+
+
+def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding:
+    """Only the active node has it on an interface; packets to it start from itself there."""
+    check, family = "Overlay address", socket.AF_INET6 if ":" in ip else socket.AF_INET
+    is_local = source_towards(family, (ip, _ANY_PORT)) == ip
+    if is_holder and not is_local:
+        text = f"{ip} is routed to this node, but no interface here has it: nobody answers"
+        todo = f"put an ocf:heartbeat:IPaddr2 with ip={ip} into the group of {resource}"
+        return failure(check, text, todo)
+    if is_local and not is_holder:
+        todo = "look for a second copy of the service (crm_mon -1), or remove it: ip address"
+        return warning(check, f"{ip} is on an interface here, but {holder} holds it", todo)
+    text = "on an interface here" if is_holder else "not on an interface of this standby"
+    return ok(check, f"{ip} is {text}")
