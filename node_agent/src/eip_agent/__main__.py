@@ -15,11 +15,11 @@ import sys
 import threading
 import time
 from syslog import LOG_CRIT, LOG_ERR, LOG_INFO
-from typing import Any, Callable
+from typing import Any, Callable, TypeVar
 
 from eip_agent import __version__
 from eip_agent.agent import Agent
-from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.client import NoAnswerError
 from eip_agent.calls.aws import Credentials
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.outcome import Outcome
@@ -30,6 +30,7 @@ EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70
 _M_ARENA_MAX = -8  # as in malloc.h
 _STACK_BYTES = 512 * 1024
 _PAT_SECONDS, _LOOK_UP_SECONDS = 1.0, 0.25
+Result = TypeVar("Result")
 
 
 def main() -> int:
@@ -56,11 +57,24 @@ def main() -> int:
         lines = f"eip-agent: {error}".splitlines()
         sys.stderr.write("".join(f"{prefix(LOG_ERR)}{line}\n" for line in lines))
         return EX_CONFIG
-    if arguments.command == "break-glass":
-        from eip_agent.doctor.break_glass import break_glass, moved  # noqa: PLC0415 - as above
+    return run(settings) if arguments.command == "run" else _show(settings, arguments)
 
-        return moved(settings) if arguments.moved else break_glass(settings, as_json=arguments.json)
-    return run(settings) if arguments.command == "run" else status(settings, arguments.json)
+
+def _show(settings: Settings, arguments: argparse.Namespace) -> int:
+    """Prints the page of `status` or `break-glass`, or why there is none."""
+    from eip_agent.answer import shown  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.doctor.break_glass import break_glass, moved  # noqa: PLC0415
+
+    try:
+        if arguments.command == "status":
+            page = shown.status(settings.socket, as_json=arguments.json)
+        else:
+            page = moved(settings) if arguments.moved else break_glass(settings, arguments.json)
+    except NoAnswerError as error:
+        sys.stderr.write("eip-agent: " + "\n".join(map(shown.printable, error.args)) + "\n")
+        return EX_UNAVAILABLE
+    sys.stdout.write(f"{page}\n")
+    return 0
 
 
 def say(sentence: str, *, priority: int = LOG_INFO, **fields: object) -> None:
@@ -107,14 +121,9 @@ def run(settings: Settings) -> int:
     notify("READY=1\nSTATUS=asking the metadata service who this instance is")
     watchdog = _Watchdog(stopping)
     metadata = MetadataService(settings.metadata_endpoint)
-    identity = _identity(metadata, stopping, watchdog)
-    if identity is None:
-        notify("STOPPING=1")
-        return 0
-    made: list[Agent] = []
+    identity = watchdog.during(lambda: _identity(metadata))
     fixed = _environment_credentials()
-    watchdog.during(lambda: made.append(Agent(settings, identity, metadata, fixed, say)))
-    (agent,) = made
+    agent = watchdog.during(lambda: Agent(settings, identity, metadata, fixed, say))
     agent.start(watchdog.during)
     _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
     say(
@@ -148,13 +157,14 @@ class _Watchdog:
             notify("WATCHDOG=1")
             self._patted = time.monotonic()
 
-    def during(self, step: Callable[[], object]) -> None:
+    def during(self, step: Callable[[], Result]) -> Result:
         """Does a step that may end late: how long a name is looked up is not ours to bound.
 
         Raises:
             SystemExit: the agent is to end, which does not wait for it; nothing was reported yet.
         """
-        thread = threading.Thread(target=step, name="start", daemon=True)
+        results: list[Result] = []
+        thread = threading.Thread(target=lambda: results.append(step()), name="start", daemon=True)
         thread.start()
         while thread.is_alive():
             thread.join(_LOOK_UP_SECONDS)
@@ -162,21 +172,18 @@ class _Watchdog:
             if self._stopping.is_set():
                 notify("STOPPING=1")
                 raise SystemExit(0)
+        return results[0]
 
 
-def _identity(
-    metadata: MetadataService, stopping: threading.Event, watchdog: _Watchdog
-) -> Identity | None:
-    """Who this instance is, asked until it is answered; None when the agent is to end before."""
+def _identity(metadata: MetadataService) -> Identity:
+    """Who this instance is, asked until it is answered."""
     asking = Outcome("Asking the metadata service who this instance is", say)
-    while not stopping.is_set():
+    while True:
         try:
             return metadata.identity()
         except ExchangeError as error:
             asking.failed(error.kind, str(error))
-            stopping.wait(1.0)
-        watchdog.pat()
-    return None
+            time.sleep(1.0)
 
 
 def _environment_credentials() -> Credentials | None:
@@ -205,20 +212,6 @@ def notify(state: str) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.connect("\0" + path[1:] if path.startswith("@") else path)
         channel.sendall(state.encode())
-
-
-def status(settings: Settings, as_json: bool) -> int:
-    """Asks the running agent and prints what it says."""
-    try:
-        answer = ask_status(settings.socket)
-    except NoAnswerError as error:
-        sys.stderr.write(f"eip-agent: {error}\n")
-        return EX_UNAVAILABLE
-    from eip_agent.answer.shown import status_page  # noqa: PLC0415 - the service needs none of it
-
-    now_epoch_ms = int(time.time() * 1000)
-    print(json.dumps(answer, indent=2) if as_json else status_page(answer, now_epoch_ms))  # noqa: T201
-    return 0
 
 
 if __name__ == "__main__":

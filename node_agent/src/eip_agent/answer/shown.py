@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import json
+import time
 from collections.abc import Mapping
 from typing import Any
 
+from eip_agent.answer.client import answer_to
 from eip_agent.answer.troubles import troubles
 
 _INDENT = " " * 13
+_REPORT = "report {incarnation}.{seq}, {cause}"
 
 
-def status_page(answer: Mapping[str, Any], now_epoch_ms: int) -> str:
+def status(path: str, *, as_json: bool) -> str:
+    """What the agent behind this socket says of itself."""
+    with answer_to("status", path) as answer:
+        return json.dumps(answer, indent=2) if as_json else status_page(answer, time.time() * 1000)
+
+
+def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
     """The lines of `eip-agent status`; text of other machines loses what a terminal would obey."""
     report = answer["report"]
     lines = [f"agent        version {answer['version']}", *_wrong(answer)]
@@ -38,21 +48,16 @@ def _sees(report: Mapping[str, Any]) -> list[str]:
     return [*lines, f"{_INDENT}public addresses here: {here}"]
 
 
-def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: int) -> list[str]:
+def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
     """What EventBridge took: that alone was said."""
     taken = answer.get("taken")
+    lines = ["last said    nothing: EventBridge has taken no report of this agent so far"]
     if taken:
-        order = f"{taken['incarnation']}.{taken['seq']}"
-        text = f"report {order}, {taken['cause']}, {taken['ago_seconds']:.1f} s ago"
-        lines = [f"last said    {text}, {answer['reports_sent']} sent"]
-    else:
-        lines = ["last said    nothing: EventBridge has taken no report of this agent so far"]
+        ago = f"{taken['ago_seconds']:.1f} s ago, {answer['reports_sent']} sent"
+        lines = [f"last said    {_REPORT.format_map(taken)}, {ago}"]
     if not taken or (report["incarnation"], report["seq"]) != (taken["incarnation"], taken["seq"]):
         age = max(0.0, (now_epoch_ms - report["observed_at_ms"]) / 1000)
-        order = f"{report['incarnation']}.{report['seq']}"
-        lines.append(
-            f"{_INDENT}not taken so far: report {order}, {report['cause']}, {age:.1f} s old"
-        )
+        lines.append(f"{_INDENT}not taken so far: {_REPORT.format_map(report)}, {age:.1f} s old")
     return lines
 
 

@@ -10,9 +10,9 @@ import shlex
 import sys
 import tempfile
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from eip_agent.answer.client import NoAnswerError, ask_status
+from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable
 from eip_agent.calls import commands
 from eip_agent.calls.aws import Credentials
@@ -21,10 +21,8 @@ from eip_agent.doctor.finding import Finding, exit_status, failure, ok, worst
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.looking import Looking
 from eip_agent.observe.pacemaker import options_of
+from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings, SettingsError, load_settings
-
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import PacemakerView
 
 _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
 
@@ -54,23 +52,23 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         settings, usable = Settings(node_name=os.uname().nodename), False
     versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
     findings += local.check_versions(*versions)
-    answer = None
+    looking = Looking(settings, lambda *_, **__: None)
+    view, _ = looking.look(settings.node_name)
     try:
-        answer = ask_status(settings.socket)
-        findings += local.check_agent(answer)
+        with answer_to("status", settings.socket) as answer:
+            holders = _holders(answer)
+            findings += [*local.check_agent(answer), *sight.judge_agents_sight(answer, view)]
     except NoAnswerError as error:
+        answer, holders = {}, {}
         findings.append(local.no_agent(str(error), refused=error.refused))
     findings += _about_the_socket(settings.socket)
     findings += local.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
-    looking = Looking(settings, lambda *_, **__: None)
-    view, _ = looking.look(settings.node_name)
     name = view.node_name or settings.node_name
     findings += sight.judge_name(name, looking.naming.trouble, settings.node_name)
     settings = dataclasses.replace(settings, node_name=name)
-    findings += _about_the_cluster(settings, view, _holders(answer or {}))
+    findings += _about_the_cluster(settings, view, holders)
     findings += sight.judge_strangers(view)
     findings += local.check_here(view)
-    findings += sight.judge_agents_sight(answer or {}, view)
     return findings + (region.examine(settings, fixed, answer) if usable else [])
 
 
@@ -94,7 +92,7 @@ def _about_the_cluster(
 def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
     """By resource, the node that holds its address as the running agent knows it."""
     names, addresses = answer.get("node_names", {}), answer.get("addresses", {})
-    return {name: names.get(raw["holder"], "") for name, raw in addresses.items()}
+    return {name: str(names.get(raw["holder"], "")) for name, raw in addresses.items()}
 
 
 def _ask(program: str, *arguments: str) -> str:
@@ -103,7 +101,7 @@ def _ask(program: str, *arguments: str) -> str:
 
 def _about_the_socket(path: str) -> list[Finding]:
     try:
-        found = os.stat(path)
+        found = os.lstat(path)
         group = grp.getgrgid(found.st_gid).gr_name
     except (OSError, KeyError):
         return []  # that nobody answers is said already
@@ -121,11 +119,8 @@ def page(findings: list[Finding], *, colours: bool) -> str:
         lines.append(f"{level}  {finding.check.ljust(width)}  {printable(finding.found)}")
         if finding.todo:
             lines.append(f"{'':7}  {'':{width}}  -> {printable(finding.todo)}")
-    counts = {level: sum(f.level == level for f in findings) for level in _COLOURS}
     verdicts = {
-        "failure": f"{counts['failure']} of these break a failover",
+        "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
         "warning": "a failover works; mind the warnings",
     }
-    lines.append("")
-    lines.append(verdicts.get(worst(findings), "a failover would work"))
-    return "\n".join(lines) + "\n"
+    return "\n".join([*lines, "", verdicts.get(worst(findings), "a failover would work"), ""])
