@@ -77,6 +77,17 @@ def test_the_refused_node_takes_over_when_the_holder_gives_up(seed: int, how: st
     assert 0 < stage.unserved(30) <= most
 
 
+@pytest.mark.parametrize("how", ["cluster stop", "power loss"])
+def test_a_holder_without_its_tag_serves_on_and_is_replaced_as_ever(seed: int, how: str) -> None:
+    stage = Stage(seed)
+    stage.ec2.untagged.add(stage.active.instance_id)
+    assert stage.unserved(300) == 0
+    assert stage.serves(stage.active)
+    GIVES_UP[how][0](stage)
+    assert stage.unserved(30) <= 10
+    assert stage.serves(stage.others[0])
+
+
 def test_a_service_that_is_restarted_in_a_split_brain_keeps_its_address(seed: int) -> None:
     stage = Stage(seed)
     stage.cut()
