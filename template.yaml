@@ -116,6 +116,29 @@ Resources:
     Type: AWS::Events::EventBus
     Properties:
       Name: !Ref AWS::StackName
+      # Many roles have events:PutEvents on every bus, and the arbiter believes an event's source.
+      Policy:
+        Version: "2012-10-17"
+        Statement:
+          - Sid: OnlyInstancesAndFunctions
+            Effect: Deny
+            Principal: "*"
+            Action: events:PutEvents
+            # Spelled out, because the bus and the roles name each other.
+            Resource: &BusArn !Sub arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:event-bus/${AWS::StackName}
+            Condition:
+              "Null": {"ec2:SourceInstanceARN": "true"}
+              ArnNotEquals:
+                aws:PrincipalArn: [!GetAtt ArbitrateRole.Arn, !GetAtt WatchRole.Arn, !GetAtt OperateRole.Arn]
+          - Sid: InstancesOnlyForThemselves
+            Effect: Deny
+            Principal: "*"
+            Action: events:PutEvents
+            Resource: *BusArn
+            Condition:
+              "Null": {"ec2:SourceInstanceARN": "false"}
+              ForAnyValue:StringNotEquals:
+                events:source: "eip-arbiter.node/${ec2:SourceInstanceARN}"
 
   Notices:
     # What people are told. Further subscribers (a chat, a pager) go on this topic.
@@ -422,7 +445,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: events:PutEvents
-                Resource: !GetAtt Bus.Arn
+                Resource: *BusArn
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
@@ -445,7 +468,9 @@ Resources:
                   - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:elastic-ip/*
                   - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
                   - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:network-interface/*
-                Condition: {"Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"}}
+                Condition:
+                  "Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"}
+                  StringEqualsIfExists: {"aws:ResourceTag/eip-arbiter:stack": !Ref AWS::StackName}
               - &RoutesReadStatement !If
                 - HasRoutes
                 - Effect: Allow
@@ -494,7 +519,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: events:PutEvents
-                Resource: !GetAtt Bus.Arn
+                Resource: *BusArn
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter

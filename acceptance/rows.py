@@ -83,6 +83,18 @@ QUESTIONS: Mapping[str, Question] = {
         "Does EC2 refuse to associate the address with an interface without the tag?",
         "yes: UnauthorizedOperation",
     ),
+    "other_stack": Question(
+        "Does EC2 refuse to move an address that is tagged for another stack?",
+        "yes: UnauthorizedOperation",
+    ),
+    "forged_report": Question(
+        "Can an administrator send a node's report?", "no: AccessDeniedException"
+    ),
+    "forged_notice": Question("Can an administrator send a notice?", "no: AccessDeniedException"),
+    "own_report": Question("Does the bus accept a node's event in its own name?", "yes"),
+    "own_notice": Question(
+        "Does the bus accept the functions' notices?", "yes: a move is announced"
+    ),
     "notice": Question(
         "Does a notice arrive unchanged, as valid JSON?", "yes, and not as a dead letter"
     ),

@@ -46,16 +46,39 @@ def alarm(run: Run) -> list[Row]:
     return [Row("alarm", measured, judge.good(bool(body)))]
 
 
+def own_notice(run: Run) -> list[Row]:
+    """The notice of the move that was just ordered."""
+    body = _arrived(run, "Address Moved")
+    return [Row("own_notice", "it came" if body else "nothing came", judge.good(bool(body)))]
+
+
+def put_event(run: Run, source: str, kind: str, detail: dict[str, str]) -> str:
+    """Puts an event on the bus; gives "accepted", or the code of the refusal."""
+    bus = run.stacks.outputs(run.names.control)["BusName"]
+    entry = {"Source": source, "DetailType": kind, "Detail": json.dumps(detail)}
+    try:
+        answer = run.account.client("events").put_events(Entries=[{**entry, "EventBusName": bus}])
+    except ClientError as error:
+        return error.response["Error"]["Code"]
+    return str(answer["Entries"][0].get("ErrorCode", "accepted"))
+
+
 def _announce(run: Run, sentence: str) -> None:
-    """Puts an event on the bus as the product does."""
+    """Puts an event on the bus as the product does. The bus's policy has to go for that long."""
     detail = {"cluster_id": CLUSTER, "resource": "eip", "sentence": sentence}
-    entry = {
-        "EventBusName": run.stacks.outputs(run.names.control)["BusName"],
-        "Source": "eip-arbiter",
-        "DetailType": "Move Failed",
-        "Detail": json.dumps(detail),
-    }
-    run.account.client("events").put_events(Entries=[entry])
+
+    def is_taken() -> bool:
+        return put_event(run, "eip-arbiter", "Move Failed", detail) == "accepted"
+
+    if is_taken():
+        return
+    events, bus = run.account.client("events"), run.stacks.outputs(run.names.control)["BusName"]
+    policy = events.describe_event_bus(Name=bus)["Policy"]
+    events.remove_permission(EventBusName=bus, RemoveAllPermissions=True)
+    try:
+        run.pace.until(is_taken, "the bus takes the run's notice", run.pace.ready)
+    finally:
+        events.put_permission(EventBusName=bus, Policy=policy)
 
 
 def queue_url(run: Run) -> str:

@@ -77,7 +77,9 @@ def _table(order: Order) -> Result:
 
 def _event_bus(order: Order) -> Result:
     name = order.name("Name")
-    made = order.call("events", "create_event_bus", **{**order.properties, "Name": name})
+    wanted = {**order.properties, "Name": name}
+    wanted.pop("Policy", None)  # IAM is not simulated
+    made = order.call("events", "create_event_bus", **wanted)
     return name, {"Arn": made["EventBusArn"], "Name": name}
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from account.answered import answered
+from account.answered import RefusedError, answered
 from account.embedded_account import EmbeddedAccount, PlainPacker, embedded_account
 
 from acceptance import judge
@@ -66,6 +66,33 @@ def test_identity_where_iam_refuses_and_where_nothing_does(
     (row,) = rights.identity(run)
     assert row.verdict == "as expected"
     assert "AccessDeniedException" in row.measured
+
+
+def test_a_bus_with_a_policy_and_one_without(account: EmbeddedAccount, run: Run) -> None:
+    assert [row.verdict for row in rights.forged(run)] == ["otherwise"] * 2
+    assert rights.own_report(run)[0].verdict == "as expected"
+    bus = {"Policy": "deny"}
+
+    def answer(operation: str, asked: dict[str, Any]) -> dict[str, Any]:
+        if operation == "DescribeEventBus":
+            return dict(bus)
+        if operation != "PutEvents":
+            bus["Policy"] = asked.get("Policy", "")
+            return {}
+        if bus["Policy"]:
+            raise RefusedError("AccessDeniedException", "an explicit deny")
+        return {"Entries": account.client("events").put_events(**asked)["Entries"]}
+
+    guarded = with_client(account, "events", answered("events", answer))
+    rows = [*notices.notice(guarded), *rights.forged(guarded)]
+    assert [row.verdict for row in rows] == ["as expected"] * 3
+
+
+def test_the_address_ends_up_tagged_for_the_stack_of_the_run(run: Run) -> None:
+    (row,) = rights.other_stack(run)
+    assert (row.id, row.verdict) == ("other_stack", "otherwise"), "no policy is judged here"
+    run.await_well()
+    assert "create-tags" not in str(run.operate("doctor"))
 
 
 def tags(account: EmbeddedAccount, interface: str) -> dict[str, str]:

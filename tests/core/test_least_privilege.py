@@ -19,6 +19,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
+STACK_TAG = "aws:ResourceTag/eip-arbiter:stack"
 EC2 = f"arn:aws:ec2:eu-central-1:{ACCOUNT}"
 MOVED = (
     f"{EC2}:elastic-ip/eipalloc-00000000000000001",
@@ -203,6 +204,58 @@ def test_an_address_that_is_not_tagged_is_denied_even_beside_tagged_ones(
         answers = evaluate(asked)
         assert answers.count("Allowed") == len(MOVED) - 1
         assert answers[untagged] != "Allowed"
+
+
+def test_an_address_of_another_stack_is_denied(aws: EmbeddedAws) -> None:
+    asked = [
+        (policies(aws, function), Request(action, MOVED[0], {**TAGGED, STACK_TAG: stack}))
+        for stack in (aws.site.name, "other")
+        for function in ("Arbitrate", "Watch", "Operate")
+        for action in ("ec2:AssociateAddress", "ec2:DisassociateAddress")
+    ]
+    assert evaluate(asked) == ["Allowed"] * 6 + ["ImplicitlyDenied"] * 6
+
+
+class TestWhoMayDoEverything:
+    WIDE = (
+        {"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}},
+    )
+    NODE = "i-0aaaaaaaaaaaaaaa1"
+    SOURCE = source_for("aws", "eu-central-1", ACCOUNT, NODE)
+
+    def at_the_bus(self, aws: EmbeddedAws, request: Request, role: str = "") -> Request:
+        role = role or request.principal
+        policy = aws.stack.resources["Bus"].properties["Policy"]
+        context = {**request.context, "aws:PrincipalArn": role}
+        return replace(request, context=context, principal=role, resource_policy=policy)
+
+    def test_forges_no_report_and_no_notice(self, aws: EmbeddedAws) -> None:
+        forged = [
+            put(aws, says=source, kind=kind, instance=instance)
+            for source, kind in ((self.SOURCE, DETAIL_TYPE), ("eip-arbiter", "Address Moved"))
+            for instance in ("", "i-0bbbbbbbbbbbbbbb2")
+        ]
+        own = put(aws, says=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
+        mixed = {"events:source": [self.SOURCE, "eip-arbiter"]}
+        forged.append(replace(own, context={**own.context, **mixed}))
+        asked = [*forged, *(self.at_the_bus(aws, request) for request in forged)]
+        answers = evaluate([(self.WIDE, request) for request in asked])
+        assert answers == ["Allowed"] * 5 + ["ExplicitlyDenied"] * 5
+
+    def test_while_nodes_and_functions_still_reach_the_bus(self, aws: EmbeddedAws) -> None:
+        report = put(aws, says=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
+        notice = put(aws, says="eip-arbiter", kind="Address Moved")
+        asked = [(node_policy(aws), self.at_the_bus(aws, report))]
+        for function in ("Arbitrate", "Watch", "Operate"):
+            role = aws.stack.resources[function].properties["Role"]
+            asked.append((policies(aws, function), self.at_the_bus(aws, notice, role)))
+        assert evaluate(asked) == ["Allowed"] * 4
+
+    def test_may_call_the_url_which_is_a_documented_limit(self, aws: EmbeddedAws) -> None:
+        function = aws.functions.get("ArbitrateUrgent").spec.arn
+        signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
+        request = Request("lambda:InvokeFunctionUrl", function, signed)
+        assert evaluate([(self.WIDE, request)]) == ["Allowed"]
 
 
 class TestANode:

@@ -30,6 +30,10 @@ TAGS = {
         "Elastic IP, instance, network interface",
         "the cluster's name. **Required**: without it the arbiter ignores the resource",
     ),
+    tags.TAG_STACK: (
+        "Elastic IP",
+        "the name of the [only stack](security.md#several-stacks) that may move it. Default: any",
+    ),
     tags.TAG_RESOURCE: (
         "Elastic IP",
         f"the Pacemaker resource that the address belongs to. Default: `{tags.DEFAULT_RESOURCE}`",

@@ -232,6 +232,9 @@ class _Ports:
     def addresses(self, cluster_id: str) -> tuple[ShippedAddress, ...]:
         raise UnaskedError(cluster_id)
 
+    def siblings(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
+        raise UnaskedError(cluster_id, nodes)
+
 
 class _Silent:
     """Tells nobody."""

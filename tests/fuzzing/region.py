@@ -106,6 +106,9 @@ class FakeEc2:
     def dry_run(self, _allocation_id: str, interface_id: str, _private_ip: str) -> str | None:
         return "UnauthorizedOperation" if interface_id.endswith("2") else None
 
+    def siblings(self, _cluster_id: str, _nodes: object) -> set[str]:
+        return set()
+
     def addresses(self, cluster_id: str) -> tuple[Address, ...]:
         if cluster_id not in OF_CLUSTER:
             return ()

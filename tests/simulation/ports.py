@@ -221,6 +221,12 @@ class Ports(_Steps):
         self._come(0.1)
         return self._region.ec2.tagged(cluster_id)
 
+    def siblings(self, cluster_id: str, _nodes: Collection[Node]) -> set[str]:
+        """All instances have one profile here."""
+        ec2 = self._region.ec2
+        tagged = (each for i, each in ec2.instances.items() if i not in ec2.untagged)
+        return {each.node.interface_id for each in tagged if each.cluster_id == cluster_id}
+
 
 class ElasticIpPort(_Steps):
     """Implements `FloatingIps` of `eip_arbiter.arbitrate.moving`."""

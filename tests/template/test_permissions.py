@@ -106,8 +106,9 @@ def test_only_what_knows_no_resource_is_for_any_resource(resources: dict[str, An
         elsewhere = DESCRIBE | MOVE | LOOK_AT_ROUTES | CHANGE_ROUTES | GRAPHS
         if not actions([statement]) & elsewhere:
             for resource in listed(statement["Resource"]):
-                is_dashboard = str(resource.get("Fn::Sub", "")).endswith(":dashboard/${Dashboard}")
-                own = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_dashboard
+                names = (":dashboard/${Dashboard}", ":event-bus/${AWS::StackName}")
+                is_named = str(resource.get("Fn::Sub", "")).endswith(names)
+                own = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_named
                 assert own, "the stack's own resources"
 
 
@@ -117,7 +118,10 @@ def test_addresses_are_moved_only_where_everything_is_tagged(
 ) -> None:
     (moving,) = [s for s in statements(resources, role) if actions([s]) & MOVE]
     assert actions([moving]) == MOVE
-    assert moving["Condition"] == {"Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"}}
+    assert moving["Condition"] == {
+        "Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"},
+        "StringEqualsIfExists": {"aws:ResourceTag/eip-arbiter:stack": {"Ref": "AWS::StackName"}},
+    }
     kinds = [resource["Fn::Sub"].rpartition(":")[2] for resource in moving["Resource"]]
     assert kinds == ["elastic-ip/*", "instance/*", "network-interface/*"]
     for resource in moving["Resource"]:
@@ -165,7 +169,7 @@ def test_the_arbiter_announces_under_its_own_name_only(
     resources: dict[str, Any], role: str, kinds: set[str]
 ) -> None:
     (announce,) = [s for s in statements(resources, role) if s["Action"] == "events:PutEvents"]
-    assert announce["Resource"] == {"Fn::GetAtt": ["Bus", "Arn"]}
+    assert announce["Resource"]["Fn::Sub"].endswith(":event-bus/${AWS::StackName}")
     equal = announce["Condition"]["ForAllValues:StringEquals"]
     assert equal["events:source"] == SOURCE
     assert set(equal["events:detail-type"]) == kinds

@@ -44,7 +44,7 @@ def policies(owner: str, overlay_addresses: str = "yes") -> list[Any]:
     """Those of a role, or a managed one, as they are deployed."""
     made = translated(overlay_addresses)
     named = {name: name for name in made.template["Resources"]}
-    values = {**named, **made.parameters, **HERE}
+    values = {**named, **made.parameters, **HERE, "AWS::StackName": "eip-arbiter"}
     resolver = Resolver(
         values.__getitem__,
         lambda name, _: f"arn:aws:lambda:eu-central-1:{ACCOUNT}:function:{name}",

@@ -59,6 +59,10 @@ def test_the_functions_that_move_addresses_may_assume_it_and_nobody_else(role: A
     assert assumed_by(role, "777788889999", moving[0]) != "Allowed"
 
 
+def test_so_may_a_role_that_is_named_like_them_which_is_a_documented_limit(role: Any) -> None:
+    assert assumed_by(role, ARBITERS, "eip-arbiter-ArbitrateRole-of-mallory") == "Allowed"
+
+
 def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> None:
     own = [policy["PolicyDocument"] for policy in role["Policies"]]
     changes = ("ec2:ReplaceRoute", "ec2:CreateRoute")

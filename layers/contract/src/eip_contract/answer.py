@@ -11,6 +11,7 @@ YOURS, WAIT, NO = "yours", "wait", "no"
 
 HELD, EARLY, MOVING, OPEN, ASKED, FREE = "held", "early", "moving", "open", "asked", "free"
 SPLIT, APART, PAUSED, TAG, PLACE, DENIED = "split", "apart", "paused", "tag", "place", "ec2"
+FOREIGN = "foreign"
 
 REASONS = {
     HELD: (YOURS, "granted to this node"),
@@ -25,6 +26,7 @@ REASONS = {
     TAG: (NO, "this instance is tagged eip-arbiter:nofailover"),
     PLACE: (NO, "this instance's network interface cannot take {ip}; see eip-agent doctor"),
     DENIED: (NO, "EC2 refuses to move {ip} to this instance; see eip-arbiter doctor"),
+    FOREIGN: (NO, "{ip} is in use outside this cluster; eip-arbiter failover --force takes it"),
 }
 """The verdict and the sentence of each reason. Pacemaker keeps some 120 characters of a sentence.
 

@@ -197,7 +197,7 @@ class MoveFailedError(Exception):
 class Inventory(Protocol):
     """What AWS itself says of instances and addresses, by their tags.
 
-    Both raise `MoveFailedError` where EC2 refused or did not answer in time.
+    All raise `MoveFailedError` where EC2 refused or did not answer in time.
     """
 
     def node(self, instance_id: str) -> tuple[str, Node] | None:
@@ -210,6 +210,10 @@ class Inventory(Protocol):
 
     def addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """The addresses that are tagged for the cluster, with their present associations."""
+        ...
+
+    def siblings(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
+        """The interfaces of all instances with the cluster's tag and the profile of such a node."""
         ...
 
 

@@ -26,6 +26,7 @@ EC2_LOOK_READ_SECONDS = 2
 
 _NAME, _NUMBER = (".+", "a name"), ("0*[1-9][0-9]*", "a whole number above 0")
 _FORMS = {
+    "STACK_NAME": _NAME,
     "TABLE_NAME": _NAME,
     "BUS_NAME": _NAME,
     "DRIFT_SECONDS": _NUMBER,
@@ -49,6 +50,7 @@ class Settings:
     policy: Policy
     moves_routes: bool = False
     routes_role: str = ""
+    stack_name: str = ""
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:
@@ -70,5 +72,5 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         brake_window_ms=1000 * int(environment["FLAP_WINDOW_SECONDS"]),
         brake_moves=int(environment["FLAP_MOVES"]),
     )
-    routes = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"]
-    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *routes)
+    more = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"], environment["STACK_NAME"]
+    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more)

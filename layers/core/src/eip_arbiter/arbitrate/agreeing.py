@@ -105,7 +105,8 @@ class _Making:
             there = self.snapshot.addresses.get(tag.resource)
             mine = known.get(tag.allocation_id)
             if mine is not None and mine.resource == tag.resource:
-                self.entries[tag.resource] = mine
+                is_same = (mine.interface_id, mine.foreign) == (tag.interface_id, tag.foreign)
+                self.entries[tag.resource] = mine if mine.rule or is_same else _exchanged(mine, tag)
             elif mine is not None:
                 _refuse_taken_name(self.snapshot.cluster_id, tag, there)
                 sentence = f"{_it(mine)} is {tag.resource} from now on, by EC2's tags"
@@ -184,13 +185,15 @@ def _of_exchange(known: Address, tag: Address) -> str:
 
 
 def _exchanged(known: Address, tag: Address) -> Address:
-    """The grant in force is of another Elastic IP now.
+    """The entry is of another Elastic IP now, or of one that has moved before its first grant.
 
     The holder and the term stay, so nobody wins or loses a claim by it; R080 associates it once
-    the holder tells that it is not there.
+    the holder tells that it is not there. One that is in use outside the cluster inherits no grant.
     """
     return replace(
-        known,
+        replace(known, holder=None, rule="", phase=Phase.SETTLED) if tag.foreign else known,
+        found_at_ms=tag.found_at_ms,
+        foreign=tag.foreign,
         allocation_id=tag.allocation_id,
         public_ip=tag.public_ip,
         kind=tag.kind,

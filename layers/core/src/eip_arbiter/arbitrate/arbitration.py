@@ -109,6 +109,7 @@ class Arbiter:
         claimed = [a for r in report.awaiting if (a := snapshot.addresses.get(r))]
         return node is not None and any(
             node.nofailover
+            or address.foreign
             or node.lacks(address.private_ip_index)
             or (
                 address.phase is Phase.MOVING

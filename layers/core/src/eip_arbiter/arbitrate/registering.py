@@ -56,6 +56,7 @@ class Registry:
             agreed(before, tagged, self.clock())  # A double is refused before anything is written.
         of_cluster = (*tagged, *before.addresses.values())
         node = replace(_for_cluster(found[1], of_cluster), registered_for=report.incarnation)
+        tagged = self.located(before, tagged, node)
         good = tuple(address for address in tagged if not address.wrong_tags)
         if not good and not before.addresses:
             why = "; ".join(f"{address.public_ip}: {address.wrong_tags}" for address in tagged)
@@ -74,6 +75,19 @@ class Registry:
         snapshot = self.store.read(cluster_id)
         if snapshot is not None:
             self._forget_terminated(self._agree_as_far_as_possible(snapshot, tagged))
+
+    def located(
+        self, snapshot: Snapshot, tagged: tuple[Address, ...], *joining: Node
+    ) -> tuple[Address, ...]:
+        """Marks what was never granted and is in use: tags alone must not take it from there."""
+        nodes, found = (*snapshot.nodes.values(), *joining), []
+        granted = {a.public_ip for a in snapshot.addresses.values() if a.rule}
+        for tag in tagged:
+            is_new = tag.interface_id and tag.public_ip not in granted
+            places = tag.places_beside(nodes) if is_new else set()
+            foreign = bool(places and places - self.inventory.siblings(snapshot.cluster_id, nodes))
+            found.append(replace(tag, found_at_ms=self.clock() if is_new else 0, foreign=foreign))
+        return tuple(found)
 
     def _agree_as_far_as_possible(
         self, snapshot: Snapshot, tagged: tuple[Address, ...]

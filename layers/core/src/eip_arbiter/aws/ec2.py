@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG
@@ -29,9 +30,19 @@ class Ec2(Kinds):
     No question is asked twice, since a later report or check asks it again.
     """
 
-    def __init__(self, client: EC2Client, *further: Kind) -> None:
-        super().__init__(Ec2Addresses(client), *further)
+    def __init__(self, client: EC2Client, *further: Kind, stack: str = "") -> None:
+        super().__init__(Ec2Addresses(client, stack), *further)
         self._client = client
+
+    def siblings(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
+        """One DescribeInstances. Whoever may only tag cannot change an instance's profile."""
+        tagged = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
+        reservations = listed(self._client.describe_instances, "Reservations", Filters=[tagged])
+        found = [instance for each in reservations for instance in each["Instances"]]
+        profiles = {i["InstanceId"]: i.get("IamInstanceProfile", {}).get("Arn") for i in found}
+        ours = {profiles[node.instance_id] for node in nodes if node.instance_id in profiles}
+        alike = (i for i in found if profiles[i["InstanceId"]] in ours)
+        return {e["NetworkInterfaceId"] for i in alike for e in i.get("NetworkInterfaces", [])}
 
     def node(self, instance_id: str) -> tuple[str, Node] | None:
         """One DescribeInstances."""
@@ -72,10 +83,11 @@ def ec2_of(
     that of `ec2`.
     """
     if not settings.moves_routes:
-        return Ec2(ec2)
+        return Ec2(ec2, stack=settings.stack_name)
     # Few stacks need them, and what a function imports delays its start.
     from eip_arbiter.aws.ec2_routes import Ec2Routes  # noqa: PLC0415
     from eip_arbiter.aws.route_clients import as_role  # noqa: PLC0415
 
     make = for_routes or as_role(settings.routes_role)
-    return Ec2(ec2, Ec2Routes(make(config), make(EC2_GLANCE_CONFIG)))
+    routes = Ec2Routes(make(config), make(EC2_GLANCE_CONFIG), stack=settings.stack_name)
+    return Ec2(ec2, routes, stack=settings.stack_name)

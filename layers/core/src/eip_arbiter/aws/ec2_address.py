@@ -17,10 +17,12 @@ from eip_arbiter.aws.tags import (
     TAG_PRIVATE_IP_INDEX,
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
+    TAG_STACK,
     as_map,
     is_true,
     whole,
     wrong_of_address,
+    wrong_stack,
 )
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address
 from eip_arbiter.ports import Association, MoveFailedError, Tagged
@@ -33,8 +35,8 @@ if TYPE_CHECKING:
 class Ec2Addresses:
     """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`."""
 
-    def __init__(self, client: EC2Client) -> None:
-        self._client = client
+    def __init__(self, client: EC2Client, stack: str = "") -> None:
+        self._client, self._stack = client, stack
 
     name = ELASTIC_IP
 
@@ -96,7 +98,7 @@ class Ec2Addresses:
             of_cluster.setdefault(as_map(found.get("Tags", []))[TAG_CLUSTER], []).append(found)
         return {
             cluster: Tagged(
-                tuple(_address(each) for each in found),
+                tuple(_address(each, self._stack) for each in found),
                 {each["AllocationId"]: _association(each) for each in found},
             )
             for cluster, found in of_cluster.items()
@@ -112,15 +114,17 @@ def public_ip(described: Mapping[str, Any]) -> str:
     return str(described.get("PublicIp") or described.get("CarrierIp", ""))
 
 
-def _address(found: AddressTypeDef) -> Address:
+def _address(found: AddressTypeDef, stack: str) -> Address:
     tags = as_map(found.get("Tags", []))
+    tag_it = f"aws ec2 create-tags --resources {found['AllocationId']} --tags"
     return Address(
         resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
         allocation_id=found["AllocationId"],
         public_ip=public_ip(found),
         private_ip_index=whole(tags, TAG_PRIVATE_IP_INDEX),
         serve_without=is_true(tags, TAG_SERVE_WITHOUT, default=True),
-        wrong_tags=wrong_of_address(tags),
+        advice="" if TAG_STACK in tags else f"{tag_it} Key={TAG_STACK},Value={stack}",
+        wrong_tags=wrong_stack(tags, stack) or wrong_of_address(tags),
         association_id=found.get("AssociationId") or None,
         interface_id=found.get("NetworkInterfaceId") or None,
     )

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from eip_arbiter.aws.ec2_calls import listed, once, refused
 from eip_arbiter.aws.route_tables import KIND, Place, carried, reach, target, where
 from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES, declared, wrong_entries
+from eip_arbiter.aws.tags import wrong_stack
 from eip_arbiter.ports import NOT_CHANGED, THROTTLED, Association, MoveFailedError, Tagged
 from eip_arbiter.settings import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
@@ -34,8 +35,8 @@ class Ec2Routes:
     `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`.
     """
 
-    def __init__(self, client: EC2Client, looks: EC2Client) -> None:
-        self._client, self._looks = client, looks
+    def __init__(self, client: EC2Client, looks: EC2Client, *, stack: str = "") -> None:
+        self._client, self._looks, self._stack = client, looks, stack
 
     name = KIND
 
@@ -102,7 +103,7 @@ class Ec2Routes:
         for each in carried(_described(self._client, "tag-key", TAG_ROUTES)):
             if cluster_id not in (None, each.place.cluster):
                 continue
-            address = each.address(self._wrong_list(each.place.destination))
+            address = each.address(self._wrong_list(each.place.destination), self._stack)
             before = found.get(each.place.cluster, Tagged())
             places = {**before.places, str(each.place): where(each.place, each.tables)}
             found[each.place.cluster] = Tagged((*before.addresses, address), places)
@@ -148,11 +149,11 @@ class Ec2Routes:
         undeclared = [
             name
             for name in place.tables
-            if name not in tables or not _is_declared(tables[name], place)
+            if name not in tables or not _is_declared(tables[name], place, self._stack)
         ]
         if undeclared:
             tag = f"{DECLARED}{place.destination}={place.cluster}"
-            text = f"{', '.join(undeclared)} is not tagged {tag}"
+            text = f"{', '.join(undeclared)} is not tagged {tag} for this stack"
             raise MoveFailedError(NOT_CHANGED, text, refused=True)
         return tuple(
             name for name in place.tables if target(tables[name], place.destination) != interface_id
@@ -217,9 +218,9 @@ def _unfinished(place: Place, failed: Mapping[str, MoveFailedError]) -> MoveFail
     )
 
 
-def _is_declared(table: RouteTableTypeDef, place: Place) -> bool:
+def _is_declared(table: RouteTableTypeDef, place: Place, stack: str) -> bool:
     found = declared(table).get(place.destination)
-    return found is not None and found.cluster == place.cluster
+    return bool(found and found.cluster == place.cluster and not wrong_stack(found.options, stack))
 
 
 def _described(client: EC2Client, name: str, *values: str) -> list[RouteTableTypeDef]:

@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from eip_arbiter.aws.route_tags import DECLARED, Declared, declared
+from eip_arbiter.aws.tags import TAG_STACK, wrong_stack
 from eip_arbiter.decision.snapshot import Address
 from eip_arbiter.ports import Association
 
@@ -61,7 +62,7 @@ class Carried:
             return f"its route tables have different tags {DECLARED}{destination}"
         return self.said[0].wrong_of(destination) or _in_range(destination, self.tables[0])
 
-    def address(self, wrong: str = "") -> Address:
+    def address(self, wrong: str = "", stack: str = "") -> Address:
         """As the arbiter takes it; `wrong` is what else is known to be."""
         association, said = where(self.place, self.tables), self.said[0]
         return Address(
@@ -71,7 +72,8 @@ class Carried:
             kind=KIND,
             private_ip_index=None,
             serve_without=said.serve_without,
-            wrong_tags=self.wrong or wrong,
+            wrong_tags=self.wrong or wrong or wrong_stack(said.options, stack),
+            advice="" if TAG_STACK in said.options else f"add stack={stack} to each table's tag",
             association_id=association.association_id if association else None,
             interface_id=association.interface_id if association else None,
         )

@@ -15,6 +15,7 @@ from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
+    TAG_STACK,
     as_map,
     is_true,
     wrong_of_address,
@@ -27,7 +28,7 @@ TAG_ROUTES = "eip-arbiter:routes"
 """On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
 the keys below, which name the destinations."""
 DECLARED = "eip-arbiter:route:"
-_OPTIONS = (TAG_RESOURCE, TAG_SERVE_WITHOUT)
+_OPTIONS = (TAG_RESOURCE, TAG_SERVE_WITHOUT, TAG_STACK)
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,6 +107,8 @@ ADDRESS = Codec(
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),
+    found_at_ms="fa",
+    foreign="fo",
 )
 EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
 LINE = Codec(HistoryEntry, at_ms="at", resource="r", term="t", kind="k", sentence="s", evidence="e")

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2.type_defs import TagTypeDef
 
 TAG_CLUSTER = "eip-arbiter:cluster"
+TAG_STACK = "eip-arbiter:stack"
 TAG_RESOURCE = "eip-arbiter:resource"
 TAG_PRIORITY = "eip-arbiter:priority"
 TAG_NOFAILOVER = "eip-arbiter:nofailover"
@@ -77,6 +78,11 @@ def wrong_of_address(tags: Mapping[str, str]) -> str:
             TAG_SERVE_WITHOUT: no_word and "neither true nor false",
         },
     )
+
+
+def wrong_stack(tags: Mapping[str, str], stack: str) -> str:
+    """That an address is tagged for another stack than this one, or ""."""
+    return _told(tags, {TAG_STACK: tags.get(TAG_STACK, stack) != stack and f"but this is {stack}"})
 
 
 def _is_whole(text: str) -> bool:

@@ -110,6 +110,8 @@ class _Asker:
             return reasons.TAG
         if case.now_ms < case.snapshot.paused_until_ms and not case.leads_group(self.node):
             return reasons.PAUSED
+        if case.address.foreign and (self._is_banned or self.state.for_ms >= LOOKUP_MS):
+            return reasons.FOREIGN
         if not self._is_banned:
             return self._without_place()
         was, lacks = self.before.reason, self.node.lacks(case.address.private_ip_index)

@@ -112,13 +112,14 @@ class Case:
     def passed_over(self, node: Node) -> str | None:
         """Why the address never goes to this node by itself, or None."""
         lacks = node.lacks(self.address.private_ip_index)
-        return "is tagged nofailover" if node.nofailover else lacks
+        in_use = claims.in_use(self.snapshot, self.address, self.now_ms)
+        return "is tagged nofailover" if node.nofailover else lacks or in_use
 
     def would_lose(self, node: Node) -> str | None:
         """The node's own Elastic IP that EC2 would throw off for the address, or None."""
         return node.would_lose(self.address.private_ip_index)
 
-    def _rank(self, node: Node) -> tuple[bool, bool, int, int, int, str]:
+    def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, int, str]:
         """The least comes first.
 
         Who would lose an Elastic IP of its own is the last resort among those whose side is
@@ -129,7 +130,8 @@ class Case:
             raise ValueError("a claimant has reported")
         first_claimed_ms = report.received_at_ms - report.resources[self.address.resource].for_ms
         sides = not report.quorate, self.would_lose(node) is not None, -len(report.members)
-        return (*sides, -node.priority, first_claimed_ms, node.instance_id)
+        has_it = self.address.holder is None and node.interface_id == self.address.interface_id
+        return (*sides, not has_it, -node.priority, first_claimed_ms, node.instance_id)
 
     def state_on(self, node: Node) -> str:
         """The node's word about the resource, `unknown` where it has none."""

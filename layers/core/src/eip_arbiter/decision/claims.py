@@ -19,6 +19,8 @@ MAPPING_MS = 20_000
 """For so long, at the longest that was ever told, no packets may flow by an address that came."""
 LONG_WAIT_MS = 12_000
 """After so long a start whose time-out is 20 s still outlasts a grant and its call."""
+FIRST_WORD_MS = 12_000
+"""A calm node reports each 10 s."""
 UNREAD_START_MS = 5_000
 """For so long a start is Pacemaker's own word although its view cannot be read."""
 
@@ -127,6 +129,16 @@ def _heard_since(node: Node, resource: str, granted_at_ms: int) -> bool:
     started = state is not None and state.state == "started"
     started_at_ms = report.received_at_ms - state.for_ms if state and started else 0
     return max(report.said_at_ms - STAMP_MS, started_at_ms) > granted_at_ms
+
+
+def in_use(snapshot: Snapshot, address: Address, now_ms: int) -> str | None:
+    """Why no claim takes an address that nobody ever held from where it was found, or None."""
+    waits = address.found_at_ms and now_ms < address.found_at_ms + FIRST_WORD_MS
+    heard = (node for node in snapshot.nodes.values() if node.report)
+    if (waits or address.foreign) and address.places_beside(heard):
+        why = "is outside this cluster" if address.foreign else "has yet to report"
+        return f"may not take {address.public_ip} from {address.interface_id}, which {why}"
+    return None
 
 
 def lost_by(snapshot: Snapshot, node: Node, now_ms: int) -> Node | None:

@@ -5,7 +5,7 @@ Plain frozen data. Times are the arbiter's milliseconds, identities are EC2 inst
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from hashlib import sha256
@@ -197,6 +197,8 @@ class Address:
     before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
     rate limit stopped the last try to move it.
     `answers`: by instance id, what those are told who ask for it.
+    Until its first grant, `found_at_ms`: when it was first seen where it is; `foreign`: that is
+    outside the cluster. `advice`: how to tag it for this stack, where it names none; not stored.
     """
 
     resource: str
@@ -221,6 +223,14 @@ class Address:
     denied_term: int = 0
     throttled: bool = False
     kind: str = ELASTIC_IP
+    found_at_ms: int = 0
+    foreign: bool = False
+    advice: str = field(default="", compare=False)
+
+    def places_beside(self, nodes: Iterable[Node]) -> set[str]:
+        """Where EC2 has it other than on these nodes. Routes that differ read `X by TABLE, ...`."""
+        places = {each.partition(" by ")[0] for each in (self.interface_id or "").split(", ")}
+        return places - {"", "nowhere", *(node.interface_id for node in nodes)}
 
     @property
     def is_denied(self) -> bool:

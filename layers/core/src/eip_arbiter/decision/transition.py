@@ -53,6 +53,8 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         deadline_ms=deadline_ms,
         changed_at_ms=now_ms,
         rule=change.rule,
+        found_at_ms=0,
+        foreign=False,
         # What EC2 thinks of a node is as true under the next grant.
         answers={i: a for i, a in address.answers.items() if a.reason in (DENIED, PLACE)},
     )

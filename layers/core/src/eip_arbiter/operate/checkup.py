@@ -94,6 +94,9 @@ def checks(snapshot: Snapshot, policy: Policy, now_ms: int, asking: Asking) -> l
     tagged = asking.tagged(snapshot)
     if asking.trouble is None:
         found += _tags(snapshot, tagged, now_ms)
+    for each in (address for address in tagged.addresses if address.advice):
+        gap = f"a second stack could take {named(each)}; to prevent that: {each.advice}"
+        found.append(Check("stack", ok=True, sentence=gap))
     for address in snapshot.addresses.values():
         case = Case(snapshot, address, policy, now_ms)
         found += [of_address(case), *of_copies(case)]

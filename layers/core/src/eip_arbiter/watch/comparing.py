@@ -73,7 +73,8 @@ def as_tagged(
     try:
         if tags.instances is not None:
             snapshot = registry.agree_nodes(snapshot, tags.instances)
-        snapshot, waits = registry.agree(snapshot, found.addresses, tags.elsewhere(snapshot))
+        tagged = registry.located(snapshot, found.addresses)
+        snapshot, waits = registry.agree(snapshot, tagged, tags.elsewhere(snapshot))
     except (MoveFailedError, ReportRejected) as refused:
         waits = (str(refused),)
     return snapshot, (*waits, *untold)
