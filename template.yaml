@@ -24,18 +24,6 @@ Parameters:
     MinValue: 15
     MaxValue: 300
     Description: Seconds after a move in which the arbiter ignores a node that reports its address as missing
-  FlapMoves:
-    Type: Number
-    Default: 3
-    MinValue: 1
-    MaxValue: 10
-    Description: Number of automatic moves within FlapWindowSeconds after which the address stays where it is (flap brake)
-  FlapWindowSeconds:
-    Type: Number
-    Default: 600
-    MinValue: 60
-    MaxValue: 86400
-    Description: Time window of FlapMoves in seconds
   LogRetentionDays:
     Type: Number
     Default: 30
@@ -106,8 +94,6 @@ Globals:
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
         DRIFT_SECONDS: !Ref DriftSeconds
-        FLAP_MOVES: !Ref FlapMoves
-        FLAP_WINDOW_SECONDS: !Ref FlapWindowSeconds
         ROUTES: !Ref OverlayAddresses
         ROUTES_ROLE: !Ref RouteTablesRole
 

@@ -13,7 +13,7 @@ from acceptance import judge
 from acceptance.measures import routes
 from acceptance.on_node import commands
 from acceptance.rows import Row
-from acceptance.run import RESOURCE, RESOURCES, Run, addresses_in, serves
+from acceptance.run import RESOURCE, Run, addresses_in, serves
 from acceptance.waiting import AcceptanceError
 
 _FAILURE = re.compile(r"<failure [^>]*>")
@@ -74,9 +74,6 @@ def _failover(run: Run, row_id: str, act: Callable[[str, str], float], then: str
     """
     run.say("waiting until the product is well")
     run.await_well()
-    for resource in RESOURCES:
-        why = {"by": "acceptance", "reason": "the brake is not what is measured"}
-        run.operate("acknowledge", resource=resource, **why)
     holder, standby = run.holder()
     before = addresses_in(run.operate("status"))[RESOURCE]
     run.say(f"{row_id}: from {holder} to {standby}")

@@ -118,8 +118,6 @@ def _configure(place: Place, kind: Kind) -> None:
 def wait_whole(lab: Lab) -> str:
     """Waits until a cluster without twists is well, and gives its holder.
 
-    Many failovers in ten minutes put the flap brake on, as they should: it is taken off here.
-
     Raises:
         SpoiledError: it does not become so.
     """
@@ -127,7 +125,6 @@ def wait_whole(lab: Lab) -> str:
     while time.monotonic() < deadline:
         holder = lab.holder()
         if holder and lab.serves(holder):
-            lab.verb("acknowledge", resource=lab.kind.resource)
             answer = lab.verb("doctor")
             said = str(answer["sentence"])
             if answer["outcome"] == "ok":

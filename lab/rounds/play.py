@@ -16,7 +16,7 @@ from lab.rounds.injections import INJECTIONS
 from lab.rounds.place import Lab
 from lab.rounds.plan import Fault, Plan
 from lab.rounds.recorder import Recorder
-from lab.site import CLUSTER_ID, status_of
+from lab.site import status_of
 
 WHOLE_SECONDS = 120.0
 """For liveness, on a loaded machine: what takes longer is a violation."""
@@ -40,10 +40,6 @@ def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
     if look.wait(whole_seconds):
         raise NotCalmError(look.trouble)
     first, *others = lab.world.resources
-    for resource in (first, *others):
-        # Many faults in ten minutes put the flap brake on, as they should: an operator takes note.
-        noted = {"verb": "acknowledge", "cluster": CLUSTER_ID, "resource": resource}
-        lab.aws.invoke("Operate", noted)
     holder = look.started_on[0]
     terms = {resource: told.term for resource, told in look.told.items()}
     before = lab.site.running_since(holder)

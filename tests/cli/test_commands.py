@@ -205,11 +205,10 @@ class TestMoving:
         assert ran.status == 3
         assert ran.err.startswith("eip-arbiter: refused: n1 holds")
 
-    def test_pause_resume_acknowledge_forget(self, run: Run, web: Cluster) -> None:
+    def test_pause_resume_forget(self, run: Run, web: Cluster) -> None:
         assert "paused for 60 min" in run("pause", web.id, "-m", "kernel update").out
         assert run("resume", web.id).status == 2
         assert "by the rules again" in run("resume", web.id, "--yes").out
-        assert "no moves counted" in run("acknowledge", web.id, "--yes").out
         assert run("forget", web.id, "n2").status == 2, "it still reports"
         assert "forgotten" in run("forget", web.id, "n2", "--yes").out
 

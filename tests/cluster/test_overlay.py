@@ -112,9 +112,6 @@ def active(overlaid: Overlaid) -> Iterator[str]:
         return len(serving) == 1 and EipArbiter().is_calm(overlaid.place)
 
     cluster.wait_until(calm, "one node serves, and all is well", 120)
-    # So many moves within minutes put the flap brake on, as they should.
-    taken_note = {"verb": "acknowledge", "cluster": CLUSTER_ID, "resource": "vip"}
-    overlaid.aws.invoke("Operate", taken_note)
     overlaid.serves(serving[0])
     yield serving[0]
     overlaid.aws.faults.clear()

@@ -137,12 +137,10 @@ def test_a_two_node_item_is_one_write_unit_in_an_alarm_with_a_refusal_and_an_ord
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
     )
-    moves = (local.now_ms,) * local.arbiter.policy.brake_moves
-    everything = replace(snapshot.addresses["eip"], order=standing, recent_moves_ms=moves)
+    everything = replace(snapshot.addresses["eip"], order=standing)
     local.arbiter.store.commit(snapshot, everything, ())
     local.arbiter.store.pause(cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.order, address.rival)
-    assert address.recent_moves_ms == moves
     assert item_bytes(item) < WRITE_UNIT_BYTES

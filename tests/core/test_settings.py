@@ -66,8 +66,8 @@ def test_a_function_without_its_settings_does_not_start_and_names_each(
 def test_what_is_no_whole_number_of_seconds_is_a_problem(
     deployed: Mapping[str, str], value: str
 ) -> None:
-    assert problems_of({**deployed, "FLAP_WINDOW_SECONDS": value}) == [
-        f"FLAP_WINDOW_SECONDS is {value!r}, not a whole number above 0"
+    assert problems_of({**deployed, "DRIFT_SECONDS": value}) == [
+        f"DRIFT_SECONDS is {value!r}, not a whole number above 0"
     ]
 
 

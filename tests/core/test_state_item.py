@@ -22,10 +22,10 @@ def test_an_item_of_the_version_before_is_read() -> None:
     assert (snapshot.paused_by, snapshot.pause_replaced) == ("alice", "bob")
 
 
-def test_it_is_written_as_it_was_but_for_turns_and_their_priority() -> None:
+def test_it_is_written_as_it_was_but_for_what_is_gone() -> None:
     item = json.loads(SAMPLE)
     snapshot = shape.to_snapshot("web", item)
-    del item["a"]["vip"]["gf"]
+    del item["a"]["vip"]["gf"], item["a"]["vip"]["mv"]
     item["a"]["vip"]["tu"] = True
     written = shape.from_snapshot(snapshot)
     assert written == {name: item[name] for name in written}

@@ -107,7 +107,6 @@ def _address(address: Address) -> shape.Address:
         changed_at_ms=_ago(address.changed),
         order=address.order and _order(address.order),
         answers={instance(n): Answer(SPLIT, MAX_COUNTER, 0, NOW) for n in address.refused},
-        recent_moves_ms=(NOW,) * address.moves,
     )
 
 
@@ -126,7 +125,6 @@ def abstract(address: shape.Address) -> Address:
         interface=number_of(address.interface_id),
         order=order,
         refused=tuple(sorted(map(number_of, address.answers))),
-        moves=min(len(address.recent_moves_ms), world.MOVES_CAP),
     )
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from exploration.shipped import Call
 from exploration.world import (
     GOES,
-    MOVES_CAP,
     POLICY,
     TICK_MS,
     Address,
@@ -60,7 +59,6 @@ def of_commit(item: Item, call: Call, after: Address) -> str | None:
         _i3(item, before, after, call),
         _i4(item, call),
         _i9(before, after, call),
-        _brake(item, call, after),
     )
     return next((broken for broken in checks if broken), None)
 
@@ -114,19 +112,6 @@ def _i9(before: Address, after: Address, call: Call) -> str | None:
     """Only the rule of orders ends an order, and never by a grant."""
     if before.order and not after.order and (call.rule != "R020" or call.granted):
         return f"I9: {call.rule} overwrites the order to n{before.order.target}"
-    return None
-
-
-def _brake(item: Item, call: Call, after: Address) -> str | None:
-    """With the flap brake on, nothing moves off a holder that runs the resource by its own will."""
-    before = item.address
-    if before.moves < MOVES_CAP or not call.granted or call.rule == "R020":
-        return None
-    if before.holder in (0, after.holder):
-        return None
-    holder = item.known[before.holder - 1]
-    if claims(holder) and is_fresh(holder) and not holder.age:
-        return f"brake: {call.rule} takes it off n{before.holder}, which runs it"
     return None
 
 

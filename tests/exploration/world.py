@@ -19,10 +19,8 @@ POLICY = Policy(
     move_ms=2 * TICK_MS,
     ec2_call_ms=TICK_MS,
     drift_ms=TICK_MS,
-    brake_moves=2,
-    brake_window_ms=10**12,
 )
-"""Few ticks each, in the order of the deployed times; moves never leave the brake's window."""
+"""Few ticks each, in the order of the deployed times."""
 
 ALERT_PROMISE_MS, CALM_PROMISE_MS = 1_000, 4_000
 """A report at alert cadence is fresh for 1 tick, a calm one for 3."""
@@ -32,7 +30,7 @@ NO_EVIDENCE, GOES, GOES_BUT_CAME_BACK = 0, 1, 2
 UP, GOING, GONE, BACK = 0, 1, 2, 3
 """A node's instance: up, stopped without EC2 having said so yet, stopped, and started again."""
 
-FOR_CAP, LOST_CAP, AGE_CAP, CHANGED_CAP, ORDER_TICKS, MOVES_CAP = 2, 3, 4, 6, 3, 2
+FOR_CAP, LOST_CAP, AGE_CAP, CHANGED_CAP, ORDER_TICKS = 2, 3, 4, 6, 3
 
 
 class Said(NamedTuple):
@@ -87,7 +85,6 @@ class Address(NamedTuple):
     interface: int
     order: Order | None
     refused: tuple[int, ...]
-    moves: int
 
 
 class Item(NamedTuple):
@@ -164,7 +161,7 @@ def calm_world(limits: Limits, budget: Budget) -> State:
     said = Said(False, FOR_CAP, (0,) * limits.nodes, False, HERE_UNKNOWN, 0)
     runs = said._replace(runs=True, here=HERE)
     known = [Known(each, 0, 0, NO_EVIDENCE) for each in (runs, *(said,) * (limits.nodes - 1))]
-    address = Address(1, False, 0, CHANGED_CAP, 1, None, (), 0)
+    address = Address(1, False, 0, CHANGED_CAP, 1, None, ())
     item = Item(address, False, tuple(known))
     return State((UP,) * limits.nodes, ((),) * limits.nodes, item, 1, (), budget)
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 VERBS = st.sampled_from(
     [
-        *("status", "failover", "switchover", "cancel", "pause", "resume", "acknowledge"),
+        *("status", "failover", "switchover", "cancel", "pause", "resume"),
         *("move", "history", "plan", "doctor", "reboot", "", None, 7),
     ]
 )

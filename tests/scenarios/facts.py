@@ -139,10 +139,6 @@ def address_from(
         rule="R050",
         order=_order(order, instances) if order else None,
         answers=_refusal(refusal, instances) if refusal else {},
-        recent_moves_ms=tuple(
-            NOW - duration_ms(f"{section.where}.moved", text.removesuffix(" ago"))
-            for text in section.texts("moved")
-        ),
     )
     for part in (section, order, refusal):
         if part:

@@ -53,11 +53,6 @@ BUGS: dict[str, tuple[object, str, Any]] = {
     "joining is giving up": (claims, "RUNNING_PACEMAKER", ("online", "standby")),
     "a release is not believed": (Case, "holder_gave_up", cached(lambda _: None, "holder_gave_up")),
     "the quorum of two nodes counts": (case_module, "REAL_QUORUM", ("two_node", "majority")),
-    "moves are never forgotten": (
-        Case,
-        "moves_in_window",
-        cached(lambda case: len(case.address.recent_moves_ms), "moves_in_window"),
-    ),
     "a move that is never made binds the address": (rules, "_goes_on", lambda case: case.is_moving),
     "a node without the private address is granted": (
         Case,

@@ -357,9 +357,9 @@ def pause(scene: Scene) -> End | None:
     return lambda: scene.world.operator_resume(scene.cluster)
 
 
-def acknowledge(scene: Scene) -> End | None:
-    """An operator clears the flap brake."""
-    scene.world.operator_acknowledge(scene.cluster)
+def stale_cancel(scene: Scene) -> End | None:
+    """An operator cancels an order that is long over."""
+    scene.world.operator_stale_cancel(scene.cluster)
     return None
 
 

@@ -87,7 +87,7 @@ KINDS: dict[str, tuple[float, tuple[float, float], acts.Act]] = {
     "interface_refused": (3, (10.0, 90.0), acts.interface_refused),
     "claim_kept_back": (2, (30.0, 60.0), acts.claim_kept_back),
     "pause": (3, (5.0, 60.0), acts.pause),
-    "acknowledge": (1, (0.0, 0.0), acts.acknowledge),
+    "stale_cancel": (1, (0.0, 0.0), acts.stale_cancel),
     "drift": (2, (0.0, 0.0), acts.drift),
     "event_loss": (3, (5.0, 40.0), acts.weather("event_loss", 0.1, 0.6)),
     "event_late": (2, (5.0, 40.0), acts.weather("event_late", 0.1, 0.5)),

@@ -39,7 +39,7 @@ LEAVES_REPORTS_ALONE = (
     "order",
     "switchover",
     "pause",
-    "acknowledge",
+    "stale_cancel",
     "disable",
     "drift",
     "node_clock",

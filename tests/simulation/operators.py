@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from simulation.invocation import Invocation
     from simulation.watch import Watch
 
-DONE = ("moved", "accepted", "cancelled", "paused", "resumed", "acknowledged")
+DONE = ("moved", "accepted", "cancelled", "paused", "resumed")
 SLACK_MS = 5_000
 SERVED_SECONDS, CALM_SECONDS = 15.0, 30.0
 

@@ -123,7 +123,7 @@ def real_drift_waits_ever_longer() -> list[Patch]:
     """Each address that was elsewhere indeed doubles the wait before it is put right again."""
 
     def pause_ms(self: Case) -> int:
-        again = self.moves_in_window if self.address.rule == DRIFT_RULE else 0
+        again = self.address.term - 1 if self.address.rule == DRIFT_RULE else 0
         return self.policy.drift_ms << min(again, MOST_DOUBLINGS)
 
     return [cached(Case, "drift_pause_ms", pause_ms)]

@@ -160,7 +160,6 @@ class Twins:
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
-            recent_moves_ms=rng.choice(((), (self.at_ms,))),
             answers=rng.choice(({}, refused(self._instance(1), self.at_ms))),
             order=rng.choice((None, Order("o", self._instance(2), True, self.at_ms, NOW))),
             ended_orders=rng.choice(((), ("0123456789abcdef", "0123456789"))),

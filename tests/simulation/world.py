@@ -393,10 +393,15 @@ class World:
 
         again()
 
-    def operator_acknowledge(self, cluster: SimulatedCluster) -> None:
-        """An operator has seen that an address flaps."""
+    def operator_stale_cancel(self, cluster: SimulatedCluster) -> None:
+        """An operator cancels an order that does not stand, which must change nothing."""
         resource = self.rng.choice(cluster.nodes[0].resources)
-        payload = {"verb": "acknowledge", "cluster": cluster.cluster_id, "resource": resource}
+        payload = {
+            "verb": "cancel",
+            "cluster": cluster.cluster_id,
+            "resource": resource,
+            "order": "long-over",
+        }
         self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
 
     def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:

@@ -190,27 +190,6 @@ def resume(context: Context, cluster: str | None, yes: bool, reason: str | None)
 
 
 @cli.command()
-@cluster_argument
-@resource_option
-@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
-@reason_option
-@common
-@pass_context
-def acknowledge(
-    context: Context, cluster: str | None, resource: str | None, yes: bool, reason: str | None
-) -> None:
-    """Let an address move again that moved too often.
-
-    After too many moves, an address stays where it is, unless its node dies: that is the flap
-    brake. `acknowledge` ends it.
-    """
-    name = context.cluster(cluster)
-    context.confirm(f"End the flap brake of {name}? An address may move now.", yes=yes)
-    asked = {"resource": resource, "by": who(), "reason": reason}
-    context.show(context.plane.ask("acknowledge", cluster=name, **asked))
-
-
-@cli.command()
 @click.argument("cluster", shell_complete=complete_cluster)
 @click.argument("node")
 @click.option("-y", "--yes", is_flag=True, help="Do not ask, even if the node still reports.")

@@ -248,22 +248,6 @@ def test_a_failed_move_is_told_once_in_five_minutes_and_its_success_too(
     assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2"), "though resumed"
 
 
-def test_a_blocked_move_is_told_once_while_its_claim_is_repeated(
-    cluster: Cluster, talking: Local, bus: list[Event]
-) -> None:
-    talking.settle_on_n1(cluster)
-    snapshot = cluster.snapshot
-    moves = (talking.now_ms,) * talking.arbiter.policy.brake_moves
-    busy = replace(snapshot.addresses["eip"], recent_moves_ms=moves)
-    talking.arbiter.store.commit(snapshot, busy, ())
-    talking.hear(cluster.runs("n1", failing=("disk full",)))
-    for _ in range(4):
-        talking.hear(cluster.claims("n2", lost=()))
-    (blocked,) = told(bus, cluster)
-    assert blocked["rule"] == "R040"
-    assert "`acknowledge`" in blocked["sentence"]
-
-
 class TestWhenTheBusIsAway:
     def test_the_move_is_made_and_what_was_not_told_is_counted_and_logged_in_full(
         self, aws: EmbeddedAws, cluster: Cluster, bus: list[Event]

@@ -66,17 +66,14 @@ class TestOneLostReply:
         (accepted,) = told(cluster)
         assert accepted.endswith(" (by alice: kernel update)")
 
-    def test_of_a_forgotten_node_and_an_acknowledgement(
+    def test_of_a_forgotten_node(
         self, cluster: Cluster, local: Local, lose: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         lose()
-        answer = local.operate({"verb": "acknowledge", "cluster": cluster.id})
-        assert answer["outcome"] == "acknowledged"
-        lose()
         answer = local.operate({"verb": "forget", "cluster": cluster.id, "node": "n2"})
         assert answer["outcome"] == "forgotten"
-        assert [line.partition(":")[0] for line in told(cluster)] == ["acknowledge", "forget"]
+        assert [line.partition(":")[0] for line in told(cluster)] == ["forget"]
 
     @pytest.mark.parametrize("reply", [1, 2, 3], ids=["report", "grant", "settlement"])
     def test_of_any_step_of_a_failover(
@@ -193,11 +190,11 @@ def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
     local.settle_on_n1(cluster)
     local.wait(-0.1)  # `operate` waits as long
     at = []
-    for verb in ("pause", "resume", "acknowledge"):
+    for verb in ("pause", "resume"):
         request = {"verb": verb, "cluster": cluster.id}
         local.operate(request | ({"minutes": 1} if verb == "pause" else {}))
         at.append(local.now_ms)
         local.wait(-0.1)
     assert len(set(at)) == 1
     lines = inspection.tell_history({"cluster": cluster.id})["lines"]
-    assert [line["rule"] for line in lines] == ["acknowledge", "resume", "pause", "R050"]
+    assert [line["rule"] for line in lines] == ["resume", "pause", "R050"]

@@ -20,7 +20,7 @@ from builders import (
     standing_by,
 )
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.readiness import IDLE_MS, brake_is_on, order_works, problems
+from eip_arbiter.decision.readiness import IDLE_MS, order_works, problems
 from eip_arbiter.decision.snapshot import Address, Node, Order, Phase
 
 
@@ -88,13 +88,6 @@ def test_one_standby_that_could_take_over_is_enough() -> None:
 def test_a_stuck_move_is_said_however_fit_the_standby_is() -> None:
     stuck = address(phase=Phase.MOVING, deadline_ms=NOW)
     assert said(at=stuck).startswith("the move of 203.0.113.10 under term 7 is")
-
-
-def test_the_flap_brake_holds_back_no_failover_of_a_dead_holder() -> None:
-    braked = address(recent_moves_ms=(NOW - 1, NOW - 2, NOW - 3))
-    assert brake_is_on(Case(snapshot(at=braked), braked, POLICY, NOW))
-    assert not brake_is_on(Case(snapshot(), address(), POLICY, NOW))
-    assert said(at=braked) == ""
 
 
 def test_an_order_that_stands_pins_nothing() -> None:

@@ -1,4 +1,4 @@
-"""R010, R020, R040: what operators set or ordered, and the brake that asks for one."""
+"""R010, R020: what operators set or ordered."""
 
 from __future__ import annotations
 
@@ -102,38 +102,3 @@ class TestR010Paused:
     def test_it_ends_by_itself(self) -> None:
         over = replace(snapshot(dead(), claiming()), paused_until_ms=NOW)
         assert granted_to(decided(over), "R070") == N2
-
-
-class TestR040FlapBrake:
-    MOVES = (NOW - 500_000, NOW - 400_000, NOW - 300_000)
-
-    def going_holder(self) -> Node:
-        return going("stopping", holding(ago_ms=10))
-
-    def test_a_fourth_move_off_a_holder_that_still_runs_it_is_blocked(self) -> None:
-        at = address(recent_moves_ms=self.MOVES)
-        assert kept(decided(snapshot(self.going_holder(), claiming(), at=at))) == "R040"
-
-    def test_a_holder_that_runs_it_unwell_keeps_it_too(self) -> None:
-        at = address(recent_moves_ms=self.MOVES)
-        unwell = holding(failing=("nginx",), ago_ms=10)
-        assert kept(decided(snapshot(unwell, claiming(), at=at))) == "R040"
-
-    def test_a_split_brain_is_still_called_one_with_the_brake_on(self) -> None:
-        at = address(recent_moves_ms=self.MOVES)
-        assert decided(snapshot(holding(ago_ms=10), claiming(), at=at)).rule == "R072"
-
-    def test_two_moves_do_not_put_it_on(self) -> None:
-        at = address(recent_moves_ms=self.MOVES[1:])
-        cluster = snapshot(self.going_holder(), claiming(), at=at)
-        assert granted_to(decided(cluster), "R060") == N2
-
-    def test_old_moves_do_not_count(self) -> None:
-        at = address(recent_moves_ms=(NOW - 600_000, *self.MOVES[1:]))
-        cluster = snapshot(self.going_holder(), claiming(), at=at)
-        assert granted_to(decided(cluster), "R060") == N2
-
-    def test_a_dead_holder_is_left_all_the_same(self) -> None:
-        at = address(recent_moves_ms=self.MOVES)
-        cluster = snapshot(dead(silent_ms=30_000), claiming(), at=at)
-        assert granted_to(decided(cluster), "R070") == N2

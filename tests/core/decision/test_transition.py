@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, refused, snapshot
 from eip_arbiter.decision.outcome import Grant, Note, ReportSeen
-from eip_arbiter.decision.snapshot import Order, Phase
+from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.decision.transition import InvariantViolatedError, apply, settle
 
 SEEN = (ReportSeen(N2, 1, 102),)
@@ -31,30 +31,6 @@ def test_a_grant_ends_the_challenge() -> None:
     assert apply(contested, grant(), POLICY, NOW).rival is None
 
 
-@pytest.mark.parametrize("change", [grant(), grant("R080", N1)], ids=["a move", "drift put right"])
-def test_an_automatic_move_counts_for_the_flap_brake(change: Grant) -> None:
-    assert apply(address(), change, POLICY, NOW).recent_moves_ms == (NOW,)
-
-
-@pytest.mark.parametrize(
-    ("before", "change"),
-    [
-        (address(holder=None), grant("R050")),
-        (address(order=Order("ops-1", N2, False, NOW - 9, NOW + 9)), grant("R020")),
-        (address(), Grant("move", "a sentence", (), N2)),
-    ],
-    ids=["the first grant", "an order", "by hand"],
-)
-def test_what_is_no_automatic_move_does_not_count(before: object, change: Grant) -> None:
-    assert apply(before, change, POLICY, NOW).recent_moves_ms == ()  # type: ignore[arg-type]
-
-
-def test_the_list_of_moves_stays_short() -> None:
-    many = tuple(NOW - 1_000 + i for i in range(50))
-    after = apply(address(recent_moves_ms=many), grant(), POLICY, NOW)
-    assert len(after.recent_moves_ms) == POLICY.brake_moves + 1
-
-
 def test_a_note_moves_nothing() -> None:
     refusal = refused(N2, NOW)
     after = apply(address(), Note("R072", "a sentence", SEEN, refusal, None), POLICY, NOW)
@@ -78,7 +54,3 @@ def test_a_grant_rests_on_the_holder_and_on_every_claimant() -> None:
     decision = decided(snapshot(dead(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
     assert {seen.instance_id for seen in decision.rested_on} == {N1, N2}
-
-
-def test_a_grant_to_the_same_node_does_not_count_for_the_flap_brake() -> None:
-    assert apply(address(), grant(holder=N1), POLICY, NOW).recent_moves_ms == ()

@@ -118,10 +118,6 @@ CASES: dict[str, tuple[ClusterState, str, str, str]] = {
         of(standing_by(1, state="unknown", **KNOWS), N2_STANDS_BY),
         "warning", "n1 cannot tell whether eip runs there", "no",
     ),
-    "a flapping address": (
-        of(recent_moves_ms=(NOW - 1_000,) * POLICY.brake_moves),
-        "warning", "address is in place", "yes",
-    ),
 }  # fmt: skip
 
 
@@ -185,14 +181,14 @@ WELL, SICK = (N1_RUNS, N2_STANDS_BY), (N1_RUNS, standing_by(failing=("disk full"
 def test_the_worst_come_first_and_equals_by_their_names() -> None:
     reader = reader_of(
         named("a-well", *WELL),
-        named("b-flaps", *WELL, recent_moves_ms=(NOW - 1_000,) * POLICY.brake_moves),
+        named("b-sick", *SICK),
         named("c-sick", *SICK),
         named("d-nobody", *WELL, holder=None),
         Read("e-lost", why="the table has no state of it"),
     )
     found = survey(reader, POLICY, lambda: NOW)
     assert [c.cluster_id for c in found.clusters] == [
-        "d-nobody", "e-lost", "c-sick", "b-flaps", "a-well",
+        "d-nobody", "e-lost", "b-sick", "c-sick", "a-well",
     ]  # fmt: skip
     assert found.sentence == (
         f"5 clusters: 2 critical, 2 with warnings, 1 ok; no node holds {IT} (for 60 s)"

@@ -203,14 +203,6 @@ class TestReadiness:
         store, snapshot = cluster.local.arbiter.store, cluster.snapshot
         store.commit(snapshot, replace(snapshot.addresses["eip"], **changes), ())
 
-    def test_the_flap_brake(self, cluster: Cluster, local: Local, inspection: Inspection) -> None:
-        self.well(cluster)
-        moves = (local.now_ms,) * local.arbiter.policy.brake_moves
-        self.change(cluster, recent_moves_ms=moves)
-        brake = "the flap brake is on and keeps it on a holder that still runs it"
-        it = f"{cluster.public_ip} (eip)"
-        assert self.failed(inspection, cluster) == [f"{it}: {brake}; `acknowledge` ends it"]
-
     def test_a_cluster_of_one(
         self, new_cluster: Callable[..., Cluster], inspection: Inspection
     ) -> None:

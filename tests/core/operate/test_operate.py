@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[3]
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 VERBS = (
-    "acknowledge, break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
+    "break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
     "plan, resume, status, switchover"
 )
 
@@ -108,7 +108,6 @@ def test_the_address_follows_when_pacemaker_has_moved_the_resource(
     local.switch_over(web)
     assert (web.world.holder(), web.address.rule, web.address.term) == ("n2", "R020", 2)
     assert web.address.order is None
-    assert web.address.recent_moves_ms == (), "the flap brake does not count it"
 
 
 @pytest.mark.parametrize("dry_run", [False, True])

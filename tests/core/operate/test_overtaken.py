@@ -56,7 +56,6 @@ def asked_while_busy(
     [
         ({"verb": "switchover", "holder": "n1", "target": "n2"}, "accepted"),
         ({"verb": "pause", "minutes": 5}, "paused"),
-        ({"verb": "acknowledge"}, "acknowledged"),
         ({"verb": "forget", "node": "n2"}, "forgotten"),
     ],
     ids=lambda value: value["verb"] if isinstance(value, dict) else "",

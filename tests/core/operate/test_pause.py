@@ -1,4 +1,4 @@
-"""The operator's verbs that hold moves back and let them go again: pause, resume, acknowledge."""
+"""The operator's verbs that hold moves back and let them go again: pause, resume."""
 
 from __future__ import annotations
 
@@ -67,27 +67,6 @@ def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Loca
 def test_what_ends_nothing_says_so(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     assert "was not paused" in cluster.operate("resume")["sentence"]
-    assert "no moves counted" in cluster.operate("acknowledge")["sentence"]
-
-
-def test_acknowledge_takes_the_flap_brake_off(cluster: Cluster, local: Local) -> None:
-    local.settle_on_n1(cluster)
-    old, new = "n1", "n2"
-    while len(cluster.address.recent_moves_ms) < local.arbiter.policy.brake_moves:
-        local.hear(cluster.report(old, cause="release"), after_seconds=5)
-        local.hear(cluster.claims(new, lost=()))
-        assert cluster.world.holder() == new
-        old, new = new, old
-    # The address is on `old` now, which runs it, although EC2 says that its instance stops.
-    local.hear(cluster.runs(old), after_seconds=5)
-    local.arbiter.on_instance_state(cluster.instance(old), "stopping", local.now_ms)
-    local.forget()
-    local.hear(cluster.claims(new, lost=()))
-    assert local.told.of("kept") == ["R040"]
-    assert cluster.holder == old
-    answer = local.operate({"verb": "acknowledge", "cluster": cluster.id})
-    assert answer["outcome"] == "acknowledged"
-    assert (cluster.holder, cluster.world.holder()) == (new, new)
 
 
 def test_a_pause_says_who_and_what_it_replaced_wherever_it_is_shown(

@@ -20,7 +20,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VERBS = (
-    "acknowledge, break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
+    "break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
     "plan, resume, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
@@ -62,7 +62,6 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
         ("doctor", {}, "cluster"),
         ("resume", {}, "by, cluster, reason"),
         ("pause", {"minutes": 1}, "by, cluster, minutes, reason, until"),
-        ("acknowledge", {}, "by, cluster, reason, resource"),
         ("cancel", {}, "by, cluster, order, reason, resource"),
         ("forget", {"node": "n2"}, "by, cluster, node, reason"),
         ("move", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
@@ -142,9 +141,9 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             ["minutes is missing: it is a whole number from 1 to 10080"],
         ),
         (
-            {"verb": "acknowledge", "resource": "<b>", "x": 1},
+            {"verb": "cancel", "resource": "<b>", "x": 1},
             [
-                "acknowledge does not know 'x': it knows by, cluster, reason, resource",
+                "cancel does not know 'x': it knows by, cluster, order, reason, resource",
                 f"resource is '<b>': it names Pacemaker's resource, {NAME}",
                 "cluster is missing: it names the cluster",
             ],

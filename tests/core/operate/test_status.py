@@ -64,24 +64,6 @@ def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -
     assert datetime.fromisoformat(address["order"]["until"]).tzinfo is not None
 
 
-def test_says_how_near_the_flap_brake_is_and_whether_it_is_on(
-    cluster: Cluster, local: Local
-) -> None:
-    local.settle_on_n1(cluster)
-    policy, old, new = local.arbiter.policy, "n1", "n2"
-    for moves in range(1, policy.brake_moves + 1):
-        local.hear(cluster.report(old, cause="release"), after_seconds=5)
-        local.hear(cluster.claims(new, lost=()))
-        (address,) = local.operate({"verb": "status", "cluster": cluster.id})["addresses"]
-        assert address["brake"] == {
-            "on": moves == policy.brake_moves,
-            "moves": moves,
-            "most": policy.brake_moves,
-            "minutes": policy.brake_window_ms // 60_000,
-        }
-        old, new = new, old
-
-
 def test_does_not_say_that_an_address_is_where_it_only_goes(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:

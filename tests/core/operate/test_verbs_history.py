@@ -52,14 +52,6 @@ def test_what_resume_lets_go_comes_after_it(cluster: Cluster) -> None:
     assert [line["rule"] for line in (moved, resumed, paused)] == ["R061", "resume", "pause"]
 
 
-def test_an_acknowledgement_is_told(cluster: Cluster) -> None:
-    cluster.settle_on_n1()
-    answer = cluster.operate("acknowledge", **AUTHOR)
-    line = newest(cluster)
-    assert (line["kind"], line["rule"], line["resource"]) == ("note", "acknowledge", "eip")
-    assert line["sentence"] == f"{answer['sentence']} (by alice: kernel update)"
-
-
 def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)

@@ -147,15 +147,6 @@ class TestReadiness:
         assert "a failover of" in worse.detail["sentence"]
         assert "n2 is unhealthy (disk full)" in worse.detail["problems"]
 
-    def test_the_flap_brake_alone_leaves_a_cluster_ready(self, watched: Watched) -> None:
-        # R040 keeps the address on a holder that runs it; off a dead one it would still move.
-        watched.calm()
-        moves = (watched.local.now_ms,) * watched.local.arbiter.policy.brake_moves
-        snapshot = watched.cluster.snapshot
-        address = replace(snapshot.addresses["eip"], recent_moves_ms=moves)
-        watched.local.arbiter.store.commit(snapshot, address, ())
-        assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-
     def test_a_problem_of_one_look_is_not_told(self, watched: Watched) -> None:
         watched.calm(failing=("disk full",))
         watched.look(1)

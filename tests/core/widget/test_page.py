@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from builders import N1, N2, N3, NOW, POLICY, address
+from builders import N1, N2, N3, NOW, address
 from core.widget.in_memory import (
     ARN,
     Clusters,
@@ -190,12 +190,6 @@ def test_what_stands_says_who_wanted_it_until_when_and_how_to_end_it() -> None:
     assert "Paused until 14:00 UTC by alice: kernel update." in text(wiki)
     assert actions(wiki)["Resume now"][0]["verb"] == "resume"
     assert "Pause for 1 hour" not in labels(wiki)
-
-
-def test_the_flap_brake_has_a_button_while_it_is_on() -> None:
-    flaps = cluster("web", at={"recent_moves_ms": (NOW - 1_000,) * POLICY.brake_moves})
-    request, _ = actions(page(fleet(flaps)))["Take the flap brake off"]
-    assert request["verb"] == "acknowledge"
 
 
 def test_the_last_move_is_told_by_its_stages() -> None:

@@ -29,8 +29,6 @@ _FORMS = {
     "TABLE_NAME": _NAME,
     "BUS_NAME": _NAME,
     "DRIFT_SECONDS": _NUMBER,
-    "FLAP_WINDOW_SECONDS": _NUMBER,
-    "FLAP_MOVES": _NUMBER,
     "ROUTES": ("yes|no", "yes or no"),
     "ROUTES_ROLE": (".*", "a role or empty"),
 }
@@ -64,11 +62,6 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     ]
     if problems:
         raise SettingsError("the settings do not hold: " + "; ".join(problems))
-    policy = Policy(
-        ec2_call_ms=EC2_CALL_MS,
-        drift_ms=1000 * int(environment["DRIFT_SECONDS"]),
-        brake_window_ms=1000 * int(environment["FLAP_WINDOW_SECONDS"]),
-        brake_moves=int(environment["FLAP_MOVES"]),
-    )
+    policy = Policy(ec2_call_ms=EC2_CALL_MS, drift_ms=1000 * int(environment["DRIFT_SECONDS"]))
     routes = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"]
     return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *routes)

@@ -241,12 +241,6 @@ class Arbiter:
                 self.telemetry.kept(
                     decision.rule, decision.sentence, **narrating.fields(snapshot, address)
                 )
-            if decision.rule == "R040":
-                self.announcer.announce(
-                    announcing.blocked(
-                        snapshot, address, decision.rule, decision.sentence, self.clock()
-                    )
-                )
             return snapshot
         return self.commit(snapshot, address, decision)
 

@@ -103,7 +103,6 @@ ADDRESS = Codec(
         lambda raw: {instance: Answer(*fields) for instance, fields in raw.items()},
         lambda answers: {instance: list(answer) for instance, answer in answers.items()},
     ),
-    recent_moves_ms="mv",
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),

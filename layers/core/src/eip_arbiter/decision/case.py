@@ -174,24 +174,6 @@ class Case:
         """Why the holder's own last word lets the address go, or None."""
         return claims.gave_up(self.holder, self.address.resource) if self.holder else None
 
-    @cached_property
-    def holder_runs(self) -> bool:
-        """Whether the resource freshly runs at the holder, be it healthy or not."""
-        holder = self.holder
-        return (
-            holder is not None
-            and self.is_fresh(holder)
-            and self.state_on(holder) in claims.CLAIMING
-            and holder.report is not None
-            and holder.report.pacemaker_state in claims.RUNNING_PACEMAKER
-        )
-
-    @cached_property
-    def moves_in_window(self) -> int:
-        """How many automatic moves the flap brake counts now."""
-        since_ms = self.now_ms - self.policy.brake_window_ms
-        return sum(at_ms > since_ms for at_ms in self.address.recent_moves_ms)
-
     def alone_quorate(self, claimant: Node) -> bool:
         """Whether the claimant has a real quorum without the holder, and the holder none."""
         mine, theirs = claimant.report, self.holder.report if self.holder else None

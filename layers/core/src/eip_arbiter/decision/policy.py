@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 DRIFT_RULE = "R080"
-"""Putting drift right is no move to another node, but one too many is as bad."""
 BY_HAND = "move"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
 FRESH_FACTOR = 2
@@ -27,7 +26,6 @@ class Policy:
     else may resume it. `retry_ms`: the same after EC2 refused the call. `drift_ms`: from a
     settlement until it counts that the holder's metadata service does not show the address.
     `alert_report_ms`: the reports' cadence in an alarm.
-    `brake_moves` in `brake_window_ms`: so many automatic moves put the flap brake on.
     """
 
     answer_ms: int = 3_000
@@ -37,5 +35,3 @@ class Policy:
     alert_report_ms: int = 1_000
     function_timeout_ms: int = 9_000
     ec2_call_ms: int = 8_000
-    brake_moves: int = 3
-    brake_window_ms: int = 600_000

@@ -39,14 +39,6 @@ def move_is_stuck(case: Case) -> bool:
     return case.address.phase is Phase.MOVING and under_way_ms >= case.policy.move_ms
 
 
-def brake_is_on(case: Case) -> bool:
-    """Whether the flap brake is on.
-
-    No obstacle to a failover: by R040 it only keeps the address on a holder that still runs it.
-    """
-    return case.moves_in_window >= case.policy.brake_moves
-
-
 def problems_of_names(case: Case) -> tuple[str, ...]:
     """Names that two live nodes say.
 

@@ -115,24 +115,6 @@ def _goes_on(case: Case) -> bool:
     return not isinstance(would, Grant) or would.holder == address.holder
 
 
-def r040_flap_brake(case: Case) -> Decision | None:
-    """Too many automatic moves lately, another one is due, and the holder still runs it."""
-    moves = case.moves_in_window
-    if moves < case.policy.brake_moves or not case.holder_runs or case.group_leader:
-        return None
-    would = first_of(AUTOMATIC[1:], case)
-    if not isinstance(would, Grant) or would.holder == case.address.holder:
-        return None
-    if case.claimant and case.holder_is_silent(case.claimant):
-        return None
-    minutes = case.policy.brake_window_ms // 60_000
-    return Keep(
-        "R040",
-        f"{_holder(case)} keeps {_it(case)}, blocked: {moves} moves in {minutes} min put the flap "
-        f"brake on until time passes or `acknowledge`; else, by {would.rule}: {would.sentence}",
-    )
-
-
 def r050_unclaimed(case: Case) -> Decision | None:
     """Nobody holds the address, and somebody claims it."""
     if case.address.holder is not None or case.claimant is None:
@@ -235,7 +217,6 @@ def r999_keep(case: Case) -> Decision:
 
 
 AUTOMATIC: tuple[Rule, ...] = (
-    r040_flap_brake,
     r050_unclaimed,
     r060_instance_goes,
     r061_gave_up,

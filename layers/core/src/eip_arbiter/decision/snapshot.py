@@ -192,7 +192,7 @@ class Address:
     metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
     `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
-    nothing. `recent_moves_ms`: when it moved by itself. `denials`: so often
+    nothing. `denials`: so often
     in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
     before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
     rate limit stopped the last try to move it.
@@ -214,7 +214,6 @@ class Address:
     order: Order | None = None
     ended_orders: tuple[str, ...] = ()
     answers: Mapping[str, Answer] = field(default_factory=dict)
-    recent_moves_ms: tuple[int, ...] = ()
     denials: int = 0
     wrong_tags: str = ""
     serve_without: bool = True

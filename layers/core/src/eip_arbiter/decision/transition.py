@@ -45,7 +45,7 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
     deadline_ms = now_ms + policy.move_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms)
-    granted = replace(
+    return replace(
         address,
         holder=change.holder,
         term=address.term + 1,
@@ -56,13 +56,6 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         # What EC2 thinks of a node is as true under the next grant.
         answers={i: a for i, a in address.answers.items() if a.reason in (DENIED, PLACE)},
     )
-    by_order = change.rule in ("R020", BY_HAND)
-    repeated = address.holder == change.holder and change.rule != DRIFT_RULE
-    if address.holder is None or repeated or by_order:
-        return granted  # The flap brake counts what was nobody's will.
-    since_ms = now_ms - policy.brake_window_ms
-    recent = [at_ms for at_ms in address.recent_moves_ms if at_ms > since_ms]
-    return replace(granted, recent_moves_ms=(*recent[-policy.brake_moves :], now_ms))
 
 
 def ordered(address: Address, order: Order | None) -> Address:

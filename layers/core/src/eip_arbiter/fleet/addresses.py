@@ -155,17 +155,9 @@ def _readiness(case: Case, word: Ec2Word | None) -> Readiness:
         return Readiness("unknown", "warning", nobody, found)
     if not readiness.order_works(case, found):
         return Readiness("no", "warning", "A failover would not work now", found)
-    is_braked = case.holder is not None and readiness.brake_is_on(case)
-    if is_braked:
-        brake = "the flap brake is on: the address moves only if its node dies, until `acknowledge`"
-        found = (*found, brake)
     if readiness.holds(case):
         only = "No automatic failover now; an order still works"
         return Readiness("by order only", "warning", only, found)
-    if is_braked:
-        # R040 keeps the address where the resource runs, and nowhere else.
-        only = "A failover would work if the node died; the flap brake holds back all others"
-        return Readiness("yes", "warning", only, found)
     return Readiness("yes", "ok", "A failover would work now")
 
 

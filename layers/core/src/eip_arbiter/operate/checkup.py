@@ -143,10 +143,6 @@ def _readiness(case: Case) -> list[Check]:
         Check("readiness", ok=False, sentence=f"{it}: {obstacle}")
         for obstacle in (*readiness.obstacles(told_else), *_astray(case))
     ]
-    if readiness.brake_is_on(case):
-        # It lets go of a holder that is silent, but whoever counts on a planned move has to know.
-        brake = "the flap brake is on and keeps it on a holder that still runs it"
-        found.append(Check("readiness", ok=False, sentence=f"{it}: {brake}; `acknowledge` ends it"))
     if not found and all(readiness.unfit(case, node) for node in readiness.standbys(case)):
         return []
     is_paused = case.now_ms < case.snapshot.paused_until_ms

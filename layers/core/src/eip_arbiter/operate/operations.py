@@ -8,7 +8,6 @@ Where the table does not answer that write, the outcome is `unknown`. `events/in
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from eip_contract.fields import shown
@@ -16,7 +15,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.decision import claims, decide, readiness
+from eip_arbiter.decision import claims, decide
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -37,7 +36,6 @@ from eip_arbiter.operate.requests import (
     OvertakenError,
     RefusedError,
     Request,
-    known_address,
     known_cluster,
     known_node,
     unless_lost,
@@ -68,7 +66,6 @@ def operate(
         "cancel": lambda payload: cancel(arbiter, payload),
         "pause": lambda payload: pause(arbiter, payload),
         "resume": lambda payload: resume(arbiter, payload),
-        "acknowledge": lambda payload: acknowledge(arbiter, payload),
         "forget": lambda payload: forget(arbiter, payload),
         **(further or {}),
     }
@@ -135,22 +132,6 @@ def status(
     }
 
 
-def acknowledge(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """Takes the flap brake off an address: the moves so far are forgotten."""
-    fields, now = Request("acknowledge", payload), arbiter.clock()
-    resource = fields.resource()
-    author = fields.author()
-    snapshot = known_cluster(arbiter.store, fields)
-    address = known_address(snapshot, resource)
-    after = replace(address, recent_moves_ms=())
-    moves = len(address.recent_moves_ms)
-    counted = f"{moves} moves are acknowledged and no longer count" if moves else "no moves counted"
-    sentence = f"{address.public_ip} ({address.resource}): {counted}"
-    line = narrating.line(snapshot, after, now, f"acknowledge: {sentence}{author}")
-    arbiter.follow(unless_lost(arbiter.store.commit(snapshot, after, (), line)))
-    return {"outcome": "acknowledged", "sentence": sentence}
-
-
 def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes a node with all that is known of it out of the state; one that reports comes back."""
     fields, now = Request("forget", payload), arbiter.clock()
@@ -191,12 +172,6 @@ def _address_status(
         "phase": address.phase.value,
         "granted_by": address.rule,
         "order": case.ordered.order and order_status(snapshot, case.ordered.order),
-        "brake": {
-            "on": readiness.brake_is_on(case),
-            "moves": case.moves_in_window,
-            "most": arbiter.policy.brake_moves,
-            "minutes": arbiter.policy.brake_window_ms // 60_000,
-        },
         "split_brain": address.rival is not None,
         "failover": told(case, word).readiness.failover,
         "now": {"rule": decision.rule, "sentence": decision.sentence},

@@ -11,7 +11,6 @@ from typing import Any, Protocol
 
 from eip_contract.fields import NAME
 
-from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Phase, Snapshot
@@ -140,7 +139,6 @@ class Board:
                     unready_since_ms=read.seen.unready[address.resource].since_ms
                     if address.resource in read.seen.unready
                     else 0,
-                    brake_is_on=readiness.brake_is_on(case),
                 )
                 for address, case in zip(cluster.addresses, cases, strict=True)
             ],

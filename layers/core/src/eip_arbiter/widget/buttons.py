@@ -102,15 +102,6 @@ class Buttons:
         )
         return self._verb("Resume now", request, ask)
 
-    def acknowledge(self, cluster: ClusterState, address: AddressState) -> Element:
-        """Takes the flap brake off."""
-        about = {"cluster": cluster.cluster_id, "resource": address.resource}
-        ask = (
-            f"Take the flap brake off {address.public_ip}? Now: {_now(address)}. It moved so often "
-            "that it stays where it is while the service runs there. First find out why."
-        )
-        return self._verb("Take the flap brake off", {"verb": "acknowledge", **about}, ask)
-
     def _verb(
         self, label: str, request: Mapping[str, Any], confirmation: str, look: Look = ""
     ) -> Element:

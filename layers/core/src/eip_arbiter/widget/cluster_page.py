@@ -44,7 +44,6 @@ class AddressView:
     order_by: str = ""
     order_to: str = ""
     unready_since_ms: int = 0
-    brake_is_on: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +132,6 @@ def _address(page: ClusterView, view: AddressView, buttons: Buttons) -> Element:
     unready = view.unready_since_ms if ready.failover != "yes" else 0
     problems = [element("li", prose(why)) for why in ready.problems]
     orders = [buttons.order(cluster, address, target) for target in view.targets]
-    brake = [buttons.acknowledge(cluster, address)] if view.brake_is_on else []
     return element(
         "section",
         element("h3", f"{address.public_ip} {holder}", class_="big"),
@@ -142,7 +140,7 @@ def _address(page: ClusterView, view: AddressView, buttons: Buttons) -> Element:
         *([element("ul", *problems, class_="why")] if problems else []),
         element("p", view.outside.text, class_=view.outside.tone),
         element("p", f"Resource {address.resource}, term {address.term}.", class_="dim"),
-        *(element("div", one, class_="press") for one in (*orders, *brake)),
+        *(element("div", one, class_="press") for one in orders),
         class_="box",
     )
 
