@@ -140,10 +140,11 @@ Resources:
   AnnouncedRule:
     Type: AWS::Events::Rule
     Properties:
-      Description: All that the arbiter announces goes to people
+      Description: What the arbiter announces goes to people, unless it is marked as quiet
       EventBusName: !Ref Bus
       EventPattern:
         source: ["eip-arbiter"]
+        detail: {quiet: [{exists: false}]}
       Targets:
         - Id: Notices
           Arn: !Ref Notices

@@ -80,3 +80,9 @@ def test_a_refused_claimant_is_named_even_if_its_instance_goes() -> None:
     leaving = snapshot(*CALM.nodes.values(), going("stopping", standing_by()), at=REFUSED)
     said = announcing.split_brain(leaving, REFUSED, "R072", "said", NOW)
     assert said.detail["claimant"]["node"] == "n2"
+
+
+def test_a_move_that_is_kept_from_people_fits_the_schema() -> None:
+    fourth = announcing.address_moved(MOVED, replace(GRANTED, moves_in_a_row=4), None, "said")
+    assert fourth.detail["quiet"]
+    schema_of(fourth.kind).validate(fourth.detail)

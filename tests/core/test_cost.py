@@ -9,8 +9,9 @@ from typing import Any
 from core.harness import Cluster
 from core.local import Local
 from core.observed import rules
-from eip_arbiter.decision.snapshot import Order
+from eip_arbiter.decision.snapshot import Order, Taken
 from eip_arbiter.decision.transition import REMEMBERED_ORDERS
+from eip_arbiter.decision.wrong_moves import SHORT_ID
 from eip_contract.report import OrderProgress
 
 from lab.embedded.cloud import EmbeddedAws
@@ -137,10 +138,12 @@ def test_a_two_node_item_is_one_write_unit_in_an_alarm_with_a_refusal_and_an_ord
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
     )
-    everything = replace(snapshot.addresses["eip"], order=standing)
+    taken = {cluster.instance("n2")[SHORT_ID]: Taken(local.now_ms // 1000, local.now_ms, 1)}
+    everything = replace(snapshot.addresses["eip"], order=standing, taken=taken, moves_in_a_row=100)
     local.arbiter.store.commit(snapshot, everything, ())
     local.arbiter.store.pause(cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.order, address.rival)
+    assert address.taken == taken
     assert item_bytes(item) < WRITE_UNIT_BYTES

@@ -17,6 +17,7 @@ from eip_arbiter.decision.snapshot import (
     Order,
     Phase,
     Snapshot,
+    Taken,
 )
 from eip_arbiter.ports import Store
 
@@ -160,6 +161,7 @@ class Twins:
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
+            taken=rng.choice(({}, {"i-1": Taken(1, self.at_ms, 0)})),
             answers=rng.choice(({}, refused(self._instance(1), self.at_ms))),
             order=rng.choice((None, Order("o", self._instance(2), True, self.at_ms, NOW))),
             ended_orders=rng.choice(((), ("0123456789abcdef", "0123456789"))),

@@ -8,8 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.arbitrate.announcing import RUNBOOK
+from builders import N1, NOW, POLICY, address, claiming, decided, snapshot, standing_by
+from eip_arbiter.arbitrate.announcing import RUNBOOK, SOURCE, address_moved
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.decision.outcome import Grant
+from eip_arbiter.decision.transition import apply
 from template.translated import EVENTS, SECTIONS, properties, rule_for, sample
 
 from lab.embedded import patterns
@@ -28,6 +31,27 @@ def test_every_announcement_goes_to_people_and_none_to_a_function(
     assert patterns.matches(announced["EventPattern"], event)
     # An announcement that came back as a report would be a circle.
     assert not patterns.matches(rule_for(resources, "eip-arbiter.node/")["EventPattern"], event)
+
+
+def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices(
+    resources: dict[str, Any],
+) -> None:
+    pattern, at, notices = properties(resources, "AnnouncedRule")["EventPattern"], address(), []
+    for minute in range(1_440):
+        failed, other = (1, 2) if at.holder == N1 else (2, 1)
+        now_ms, ago_ms = NOW + 60_000 * minute, -60_000 * minute
+        nodes = (
+            standing_by(failed, state="failed", ago_ms=ago_ms),
+            claiming(other, lost=(), ago_ms=ago_ms),
+        )
+        grant = decided(snapshot(*nodes, at=at), now_ms)
+        assert isinstance(grant, Grant)
+        at = apply(at, grant, POLICY, now_ms)
+        detail = address_moved(snapshot(at=at), at, None, grant.sentence).detail
+        if patterns.matches(pattern, {"source": SOURCE, "detail": detail}):
+            notices.append(detail["sentence"])
+    assert len(notices) == 6
+    assert re.findall(r"moved (\d+) times", " ".join(notices)) == ["3", "10", "100", "1000"]
 
 
 def test_a_notice_leads_to_a_section_of_the_runbook() -> None:

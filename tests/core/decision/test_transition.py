@@ -54,3 +54,13 @@ def test_a_grant_rests_on_the_holder_and_on_every_claimant() -> None:
     decision = decided(snapshot(dead(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
     assert {seen.instance_id for seen in decision.rested_on} == {N1, N2}
+
+
+@pytest.mark.parametrize(
+    ("change", "minutes", "count"),
+    [(grant(), 59, 6), (grant(), 60, 1), (grant("R020"), 1, 0), (grant("R080", N1), 1, 0)],
+    ids=["soon", "after an hour", "an order", "drift"],
+)
+def test_failovers_in_a_row_are_counted(change: Grant, minutes: int, count: int) -> None:
+    before = address(moves_in_a_row=5, granted_at_ms=NOW - 60_000 * minutes)
+    assert apply(before, change, POLICY, NOW).moves_in_a_row == count

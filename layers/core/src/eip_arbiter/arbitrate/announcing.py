@@ -19,6 +19,8 @@ MOVE_FAILED, BLOCKED = "Move Failed", "Blocked"
 HOLDER_SILENT, NOT_READY = "Holder Silent", "Not Ready"
 LASTING = frozenset({SPLIT_BRAIN, MOVE_FAILED, BLOCKED, HOLDER_SILENT, NOT_READY})
 """Kinds that would be told again and again while a condition lasts, or comes and goes."""
+TOLD_MOVES = (3, 10, 100, 1_000, 10_000)
+"""Of many moves in a row, people hear of these. The template keeps `quiet` events from them."""
 RUNBOOK = {
     ADDRESS_MOVED: "an-address-moved",
     SPLIT_BRAIN: "split-brain",
@@ -82,6 +84,9 @@ def address_moved(
         "rule": address.rule,
         "duration_ms": settled_at_ms - address.changed_at_ms,
     }
+    if (count := address.moves_in_a_row) >= TOLD_MOVES[0]:
+        sentence += f". It has moved {count} times in a row; `history` lists further moves"
+        more |= {} if count in TOLD_MOVES else {"quiet": True}
     return _about(ADDRESS_MOVED, snapshot, address, settled_at_ms, sentence, **more)
 
 

@@ -24,6 +24,7 @@ from eip_arbiter.decision.snapshot import (
     Order,
     Phase,
     Snapshot,
+    Taken,
 )
 
 ALARMS, EVIDENCE = "al", "e"
@@ -37,6 +38,14 @@ STATES, CHANCES = "k", "c"
 def _from_progress(order: OrderProgress) -> list[str]:
     """Only of a failure does anybody ask why; the item has to stay small."""
     return [order.id, order.state, *([order.detail] if order.state == "failed" else [])]
+
+
+def _by_instance(name: str, of: type[Answer | Taken]) -> Key:
+    return Key(
+        name,
+        lambda raw: {instance: of(*fields) for instance, fields in raw.items()},
+        lambda values: {instance: list(value) for instance, value in values.items()},
+    )
 
 
 NODE = Codec(
@@ -98,11 +107,10 @@ ADDRESS = Codec(
     rule="r",
     order=Key(key.ORDER, _ORDER.read, _ORDER.write),
     ended_orders="eo",
-    answers=Key(
-        key.ANSWERS,
-        lambda raw: {instance: Answer(*fields) for instance, fields in raw.items()},
-        lambda answers: {instance: list(answer) for instance, answer in answers.items()},
-    ),
+    answers=_by_instance(key.ANSWERS, Answer),
+    taken=_by_instance("tk", Taken),
+    granted_at_ms="g",
+    moves_in_a_row="n",
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),

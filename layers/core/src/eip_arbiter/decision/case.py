@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from eip_arbiter.decision import claims
+from eip_arbiter.decision import claims, wrong_moves
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.policy import PROMISE_SLACK_MS, Policy
 from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
@@ -106,7 +106,7 @@ class Case:
 
     def leads_group(self, node: Node) -> bool:
         """Whether the last grant in the address's group went to this node, which still wants it."""
-        last = max(self.address, *self.group, key=lambda address: address.changed_at_ms)
+        last = max(self.address, *self.group, key=lambda a: a.granted_at_ms or a.changed_at_ms)
         return last.holder == node.instance_id and claims.is_claim(node, last.resource)
 
     def passed_over(self, node: Node) -> str | None:
@@ -249,11 +249,12 @@ class Case:
         counts. Where quorum is real, a claimant without it is the side that must lose: its holder
         gets twice the time, in case only reports were lost.
         """
-        if self._both_see_the_cut(claimant) and self.opened_at_ms is not None:
-            return self.policy.answer_ms * (2 if self.lacks_real_quorum(claimant) else 1)
-        report = self.holder.report if self.holder else None
+        answer_ms, report = self.policy.answer_ms, self.holder.report if self.holder else None
         promised_ms = report.next_report_within_ms if report else 0
-        return max(self.policy.answer_ms, promised_ms + PROMISE_SLACK_MS)
+        patience_ms = wrong_moves.patience_ms(self.snapshot, promised_ms, self.now_ms)
+        if self._both_see_the_cut(claimant) and self.opened_at_ms is not None:
+            return max(patience_ms, answer_ms * (2 if self.lacks_real_quorum(claimant) else 1))
+        return max(patience_ms, answer_ms, promised_ms + PROMISE_SLACK_MS)
 
     @staticmethod
     def lacks_real_quorum(node: Node) -> bool:

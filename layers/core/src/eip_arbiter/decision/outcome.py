@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from eip_contract.answer import Answer
 
-from eip_arbiter.decision.snapshot import Order, Snapshot
+from eip_arbiter.decision.snapshot import Order, Snapshot, Taken
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +58,7 @@ class Grant:
     sentence: str
     rested_on: tuple[ReportSeen, ...]
     holder: str
+    taken: Mapping[str, Taken] | None = None
 
 
 @dataclass(frozen=True, slots=True)

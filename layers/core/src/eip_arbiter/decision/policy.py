@@ -10,6 +10,7 @@ from dataclasses import dataclass
 DRIFT_RULE = "R080"
 BY_HAND = "move"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 FRESH_FACTOR = 2
 FRESH_SLACK_MS = 2_000
 PROMISE_SLACK_MS = 1_000

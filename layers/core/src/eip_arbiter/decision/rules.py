@@ -17,7 +17,7 @@ A *challenge* begins when another node claims the address or loses sight of the 
 - The holder claims too. This is a split-brain, and the holder wins (R072), unless the claimant has
   a real quorum (R071), the rest of the group (R073) or an operator's order (R020).
 - The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker is
-  silent; it has not let go.
+  silent; it has not let go. After a mistake, holders get longer: see `wrong_moves`.
 
 An *answer* tells a claimant what came of it: yours, wait or no. The node obeys it. A no fails the
 start, and lasts as long as its reason: see `answers`.
@@ -40,7 +40,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from eip_arbiter.decision import orders
+from eip_arbiter.decision import orders, wrong_moves
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
 from eip_arbiter.decision.snapshot import Node, Phase
@@ -145,9 +145,9 @@ def r070_silent(case: Case) -> Decision | None:
     if not case.holder_is_silent(case.claimant):
         return None
     silent_s = case.holder_silent_ms(case.claimant) / 1000
-    return _grant(
-        case, "R070", case.claimant, f"{_holder(case)} did not answer for {silent_s:.1f} s"
-    )
+    sentence = _to(case, case.claimant, f"{_holder(case)} did not answer for {silent_s:.1f} s")
+    taken = wrong_moves.record(case.snapshot, case.address, case.now_ms)
+    return Grant("R070", sentence, case.rested_on, case.claimant.instance_id, taken)
 
 
 def r071_quorate_side(case: Case) -> Decision | None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from hashlib import sha256
 from itertools import takewhile
+from typing import NamedTuple
 
 from eip_contract.answer import Answer
 from eip_contract.report import NodeReport, OrderProgress, ResourceState
@@ -183,6 +184,14 @@ def _digest(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
+class Taken(NamedTuple):
+    """A move off a silent node (R070), and how many wrong moves there were before it."""
+
+    incarnation: int
+    at_ms: int
+    wrong_before: int
+
+
 @dataclass(frozen=True, slots=True)
 class Address:
     """One floating address and the grant in force.
@@ -192,11 +201,12 @@ class Address:
     metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
     `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
-    nothing. `denials`: so often
-    in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
-    before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
-    rate limit stopped the last try to move it.
-    `answers`: by instance id, what those are told who ask for it.
+    nothing. `denials`: so often in a row the holder denied it, and EC2 had it there.
+    `serve_without`: may its service start before EC2 moved it? `denied_term`: the last one whose
+    move EC2 said no to. `throttled`: EC2's rate limit stopped the last try to move it.
+    `answers`: by instance id, what those are told who ask for it. `taken`: see `wrong_moves`.
+    `granted_at_ms`: the last grant that was not for drift. `moves_in_a_row`: automatic
+    ones, each within an hour of the one before.
     """
 
     resource: str
@@ -214,6 +224,9 @@ class Address:
     order: Order | None = None
     ended_orders: tuple[str, ...] = ()
     answers: Mapping[str, Answer] = field(default_factory=dict)
+    taken: Mapping[str, Taken] = field(default_factory=dict)
+    granted_at_ms: int = 0
+    moves_in_a_row: int = 0
     denials: int = 0
     wrong_tags: str = ""
     serve_without: bool = True

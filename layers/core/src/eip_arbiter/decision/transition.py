@@ -11,9 +11,10 @@ from dataclasses import replace
 from eip_contract.answer import DENIED, PLACE
 
 from eip_arbiter.decision.outcome import Change, Grant, Note, Resume
-from eip_arbiter.decision.policy import BY_HAND, DRIFT_RULE, Policy
+from eip_arbiter.decision.policy import BY_HAND, DRIFT_RULE, HOUR_MS, Policy
 from eip_arbiter.decision.snapshot import Address, Order, Phase
 
+ORDERED = ("R020", BY_HAND)
 REMEMBERED_ORDERS = 5
 """So many of an address's orders are known after their end. Each takes 17 bytes of the item."""
 
@@ -45,6 +46,8 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
     deadline_ms = now_ms + policy.move_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms)
+    is_failover = address.holder not in (None, change.holder) and change.rule not in ORDERED
+    earlier = address.moves_in_a_row if now_ms - address.granted_at_ms < HOUR_MS else 0
     return replace(
         address,
         holder=change.holder,
@@ -52,7 +55,10 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         phase=Phase.MOVING,
         deadline_ms=deadline_ms,
         changed_at_ms=now_ms,
+        granted_at_ms=address.granted_at_ms if change.rule == DRIFT_RULE else now_ms,
         rule=change.rule,
+        moves_in_a_row=earlier + 1 if is_failover else 0,
+        taken=change.taken or address.taken,
         # What EC2 thinks of a node is as true under the next grant.
         answers={i: a for i, a in address.answers.items() if a.reason in (DENIED, PLACE)},
     )
