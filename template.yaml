@@ -24,18 +24,6 @@ Parameters:
     MinValue: 15
     MaxValue: 300
     Description: Seconds after a move in which the arbiter ignores a node that reports its address as missing
-  FlapMoves:
-    Type: Number
-    Default: 3
-    MinValue: 1
-    MaxValue: 10
-    Description: Number of automatic moves within FlapWindowSeconds after which the address stays where it is (flap brake)
-  FlapWindowSeconds:
-    Type: Number
-    Default: 600
-    MinValue: 60
-    MaxValue: 86400
-    Description: Time window of FlapMoves in seconds
   LogRetentionDays:
     Type: Number
     Default: 30
@@ -106,8 +94,6 @@ Globals:
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
         DRIFT_SECONDS: !Ref DriftSeconds
-        FLAP_MOVES: !Ref FlapMoves
-        FLAP_WINDOW_SECONDS: !Ref FlapWindowSeconds
         ROUTES: !Ref OverlayAddresses
         ROUTES_ROLE: !Ref RouteTablesRole
 
@@ -177,10 +163,11 @@ Resources:
   AnnouncedRule:
     Type: AWS::Events::Rule
     Properties:
-      Description: All that the arbiter announces goes to people
+      Description: What the arbiter announces goes to people, unless it is marked as quiet
       EventBusName: !Ref Bus
       EventPattern:
         source: ["eip-arbiter"]
+        detail: {quiet: [{exists: false}]}
       Targets:
         - Id: Notices
           Arn: !Ref Notices
@@ -449,7 +436,7 @@ Resources:
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type: [Address Moved, Split Brain, Move Failed, Blocked]
+                    events:detail-type: [Address Moved, Split Brain, Move Failed, Stranger]
                   # ForAllValues is true of an absent key.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
         - &AddressesPolicy
@@ -524,7 +511,7 @@ Resources:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
                     events:detail-type:
-                      [Address Moved, Split Brain, Move Failed, Blocked, Holder Silent, Not Ready]
+                      [Address Moved, Split Brain, Move Failed, Stranger, Holder Silent, Not Ready]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
         # The arbitrate function's own: it compares the same tags, and a dry run answers for its moves.
         - *AddressesPolicy

@@ -11,7 +11,8 @@ from typing import Any
 import builders
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
-from eip_arbiter.decision.snapshot import LastReport, Snapshot
+from eip_arbiter.decision.last_report import LastReport
+from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.ports import Committed, LostRace
 from eip_contract.envelope import parse_envelope, source_for
 from eip_contract.report import DETAIL_TYPE, NodeReport

@@ -9,9 +9,10 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.decision import decide
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.outcome import Decision
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Ec2Evidence, LastReport, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Node, Snapshot
 from eip_contract.answer import SPLIT, Answer
 from eip_contract.report import NodeReport, Pacemaker, ResourceState, Suspect
 

@@ -12,6 +12,7 @@ import pytest
 from builders import N2, NOW, address, going, refused, snapshot, standing_by
 from eip_arbiter.arbitrate import announcing
 from eip_arbiter.arbitrate.announcing import SOURCE, Announcement
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import Phase
 
 EVENTS = Path(__file__).parents[2] / "events"
@@ -25,7 +26,9 @@ BUILT = [
     announcing.address_moved(MOVED, GRANTED, "eni-00000000000000001", "said"),
     announcing.split_brain(snapshot(at=REFUSED), REFUSED, "R072", "said", NOW),
     announcing.move_failed(CALM, GRANTED, "UnauthorizedOperation", "said", NOW),
-    announcing.blocked(CALM, address(), "R040", "said", NOW),
+    announcing.stranger(
+        replace(CALM, membership=Membership(strangers={N2: "drill"})), address(), N2, NOW
+    ),
     announcing.holder_silent(CALM, address(), "said", NOW, 58_000),
     announcing.not_ready(CALM, address(), ("n2 has not reported lately",), "said", NOW),
 ]
@@ -80,3 +83,9 @@ def test_a_refused_claimant_is_named_even_if_its_instance_goes() -> None:
     leaving = snapshot(*CALM.nodes.values(), going("stopping", standing_by()), at=REFUSED)
     said = announcing.split_brain(leaving, REFUSED, "R072", "said", NOW)
     assert said.detail["claimant"]["node"] == "n2"
+
+
+def test_a_move_that_is_kept_from_people_fits_the_schema() -> None:
+    fourth = announcing.address_moved(MOVED, replace(GRANTED, moves_in_a_row=4), None, "said")
+    assert fourth.detail["quiet"]
+    schema_of(fourth.kind).validate(fourth.detail)

@@ -8,11 +8,11 @@ from __future__ import annotations
 from dataclasses import fields, replace
 
 from builders import NOW, POLICY, instance_id, refused
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
-    LastReport,
     Node,
     Order,
     Phase,
@@ -139,10 +139,6 @@ def address_from(
         rule="R050",
         order=_order(order, instances) if order else None,
         answers=_refusal(refusal, instances) if refusal else {},
-        recent_moves_ms=tuple(
-            NOW - duration_ms(f"{section.where}.moved", text.removesuffix(" ago"))
-            for text in section.texts("moved")
-        ),
     )
     for part in (section, order, refusal):
         if part:

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 import yaml
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.rules import AUTOMATIC, RULES
-from eip_arbiter.decision.snapshot import LastReport
 
 from scenarios import page
 from scenarios.fields import CorpusError

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.decision.forgetting import former_with, unheld
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
@@ -20,7 +21,6 @@ from eip_arbiter.decision.snapshot import (
     Ec2Evidence,
     FormerReport,
     HistoryEntry,
-    LastReport,
     Node,
     Phase,
     Snapshot,

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitrate.announcing import (
     ADDRESS_MOVED,
-    BLOCKED,
     HOLDER_SILENT,
     MOVE_FAILED,
     NOT_READY,
     SOURCE,
     SPLIT_BRAIN,
+    STRANGER,
 )
 from eip_contract.envelope import SOURCE_PREFIX, source_for
 from eip_contract.report import DETAIL_TYPE
@@ -154,7 +154,7 @@ def test_a_dry_run_of_the_watch_answers_for_the_arbiters_moves(resources: dict[s
     assert moving[0] == moving[1] != []
 
 
-MOVES = {ADDRESS_MOVED, SPLIT_BRAIN, MOVE_FAILED, BLOCKED}
+MOVES = {ADDRESS_MOVED, SPLIT_BRAIN, MOVE_FAILED, STRANGER}
 
 
 @pytest.mark.parametrize(

@@ -219,12 +219,12 @@ def test_the_memory_of_what_was_told_is_bounded(
     local.settle_on_n1(cluster)
     tells = announcer(aws, local)
 
-    def blocked(cluster_id: str) -> bool:
+    def is_sent(cluster_id: str) -> bool:
         snapshot = replace(cluster.snapshot, cluster_id=cluster_id)
         at = snapshot.addresses["eip"]
-        return tells.announce(announcing.blocked(snapshot, at, "R040", "why", local.now_ms))
+        return tells.announce(announcing.split_brain(snapshot, at, "R072", "why", local.now_ms))
 
-    assert [blocked(name) for name in ("a", "b", "b", "c", "a")] == [True, True, False, True, True]
+    assert [is_sent(name) for name in ("a", "b", "b", "c", "a")] == [True, True, False, True, True]
 
 
 def test_a_failed_move_is_told_once_in_five_minutes_and_its_success_too(
@@ -246,22 +246,6 @@ def test_a_failed_move_is_told_once_in_five_minutes_and_its_success_too(
     talking.hear(cluster.claims("n2", lost=()), after_seconds=20)
     (moved,) = told(bus, cluster, "Address Moved")
     assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2"), "though resumed"
-
-
-def test_a_blocked_move_is_told_once_while_its_claim_is_repeated(
-    cluster: Cluster, talking: Local, bus: list[Event]
-) -> None:
-    talking.settle_on_n1(cluster)
-    snapshot = cluster.snapshot
-    moves = (talking.now_ms,) * talking.arbiter.policy.brake_moves
-    busy = replace(snapshot.addresses["eip"], recent_moves_ms=moves)
-    talking.arbiter.store.commit(snapshot, busy, ())
-    talking.hear(cluster.runs("n1", failing=("disk full",)))
-    for _ in range(4):
-        talking.hear(cluster.claims("n2", lost=()))
-    (blocked,) = told(bus, cluster)
-    assert blocked["rule"] == "R040"
-    assert "`acknowledge`" in blocked["sentence"]
 
 
 class TestWhenTheBusIsAway:

@@ -16,15 +16,17 @@ SOURCE = "eip-arbiter"
 """The `source` of every announcement; nodes cannot use it, their policy names another one."""
 SCHEMA_VERSION = 1
 ADDRESS_MOVED, SPLIT_BRAIN = "Address Moved", "Split Brain"
-MOVE_FAILED, BLOCKED = "Move Failed", "Blocked"
+MOVE_FAILED, STRANGER = "Move Failed", "Stranger"
 HOLDER_SILENT, NOT_READY = "Holder Silent", "Not Ready"
-LASTING = frozenset({SPLIT_BRAIN, MOVE_FAILED, BLOCKED, HOLDER_SILENT, NOT_READY})
+LASTING = frozenset({SPLIT_BRAIN, MOVE_FAILED, HOLDER_SILENT, NOT_READY})
 """Kinds that would be told again and again while a condition lasts, or comes and goes."""
+TOLD_MOVES = (3, 10, 100, 1_000, 10_000)
+"""Of many moves in a row, people hear of these. The template keeps `quiet` events from them."""
 RUNBOOK = {
     ADDRESS_MOVED: "an-address-moved",
     SPLIT_BRAIN: "split-brain",
     MOVE_FAILED: "a-move-failed",
-    BLOCKED: "the-flap-brake-is-on",
+    STRANGER: "a-stranger-has-the-tag",
     HOLDER_SILENT: "the-holder-is-silent",
     NOT_READY: "a-failover-would-not-work-now",
 }
@@ -83,6 +85,9 @@ def address_moved(
         "rule": address.rule,
         "duration_ms": settled_at_ms - address.changed_at_ms,
     }
+    if (count := address.moves_in_a_row) >= TOLD_MOVES[0]:
+        sentence += f". It has moved {count} times in a row; `history` lists further moves"
+        more |= {} if count in TOLD_MOVES else {"quiet": True}
     return _about(ADDRESS_MOVED, snapshot, address, settled_at_ms, sentence, **more)
 
 
@@ -101,13 +106,6 @@ def move_failed(
     """EC2 did not do what was granted; `code` is EC2's. The move is resumed by R031."""
     more = {"code": code, "rule": address.rule}
     return _about(MOVE_FAILED, snapshot, address, at_ms, sentence, **more)
-
-
-def blocked(
-    snapshot: Snapshot, address: Address, rule: str, sentence: str, at_ms: int
-) -> Announcement:
-    """The flap brake holds a move back."""
-    return _about(BLOCKED, snapshot, address, at_ms, sentence, rule=rule)
 
 
 def holder_silent(
@@ -150,4 +148,4 @@ def _node(node: Node | None) -> dict[str, str] | None:
 def stranger(snapshot: Snapshot, address: Address, instance_id: str, at_ms: int) -> Announcement:
     """An instance with the cluster's tag is in another Corosync cluster."""
     sentence = members.warning(snapshot, instance_id)
-    return _about(BLOCKED, snapshot, address, at_ms, sentence, instance_id=instance_id)
+    return _about(STRANGER, snapshot, address, at_ms, sentence, instance_id=instance_id)

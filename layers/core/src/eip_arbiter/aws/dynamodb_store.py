@@ -17,13 +17,13 @@ from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
 from eip_arbiter.decision.forgetting import former_with, unheld
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
     HistoryEntry,
-    LastReport,
     Node,
     Snapshot,
     overtaken_by,

@@ -14,17 +14,18 @@ from eip_contract.answer import Answer
 from eip_contract.report import OrderProgress, ResourceState
 
 from eip_arbiter.aws.codec import Codec, Key
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
     FormerReport,
     HistoryEntry,
-    LastReport,
     Node,
     Order,
     Phase,
     Snapshot,
+    Taken,
 )
 
 ALARMS, EVIDENCE, WHO = "al", "e", "w"
@@ -38,6 +39,14 @@ STATES, CHANCES = "k", "c"
 def _from_progress(order: OrderProgress) -> list[str]:
     """Only of a failure does anybody ask why; the item has to stay small."""
     return [order.id, order.state, *([order.detail] if order.state == "failed" else [])]
+
+
+def _by_instance(name: str, of: type[Answer | Taken]) -> Key:
+    return Key(
+        name,
+        lambda raw: {instance: of(*fields) for instance, fields in raw.items()},
+        lambda values: {instance: list(value) for instance, value in values.items()},
+    )
 
 
 NODE = Codec(
@@ -99,12 +108,10 @@ ADDRESS = Codec(
     rule="r",
     order=Key(key.ORDER, _ORDER.read, _ORDER.write),
     ended_orders="eo",
-    answers=Key(
-        key.ANSWERS,
-        lambda raw: {instance: Answer(*fields) for instance, fields in raw.items()},
-        lambda answers: {instance: list(answer) for instance, answer in answers.items()},
-    ),
-    recent_moves_ms="mv",
+    answers=_by_instance(key.ANSWERS, Answer),
+    taken=_by_instance("tk", Taken),
+    granted_at_ms="g",
+    moves_in_a_row="n",
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),

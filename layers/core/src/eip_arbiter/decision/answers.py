@@ -15,9 +15,10 @@ from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.outcome import Keep, Note
 from eip_arbiter.decision.policy import PROMISE_SLACK_MS, REAL_QUORUM
-from eip_arbiter.decision.snapshot import LastReport, Node, Phase
+from eip_arbiter.decision.snapshot import Node, Phase
 
 RESTART_MS, SILENT_MS = 4_000, 10_000
 """A refusal outlasts a holder's release, and its silence, by so long: a restart is shorter."""

@@ -8,12 +8,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 DRIFT_RULE = "R080"
-"""Putting drift right is no move to another node, but one too many is as bad."""
 BY_HAND = "move"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
 REAL_QUORUM = ("majority", "device")
 """Where quorum means that no other side has it; in `two_node` both halves have it."""
 MOST_DOUBLINGS = 4
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 FRESH_FACTOR = 2
 FRESH_SLACK_MS = 2_000
 PROMISE_SLACK_MS = 1_000
@@ -30,7 +30,6 @@ class Policy:
     else may resume it. `retry_ms`: the same after EC2 refused the call. `drift_ms`: from a
     settlement until it counts that the holder's metadata service does not show the address.
     `alert_report_ms`: the reports' cadence in an alarm.
-    `brake_moves` in `brake_window_ms`: so many automatic moves put the flap brake on.
     """
 
     answer_ms: int = 3_000
@@ -40,5 +39,3 @@ class Policy:
     alert_report_ms: int = 1_000
     function_timeout_ms: int = 9_000
     ec2_call_ms: int = 8_000
-    brake_moves: int = 3
-    brake_window_ms: int = 600_000

@@ -19,7 +19,7 @@ A *challenge* begins when another node claims the address or loses sight of the 
 - The holder claims too. This is a split-brain, and the holder wins (R072), unless the claimant has
   a real quorum (R071), the rest of the group (R073) or an operator's order (R020).
 - The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker is
-  silent; it has not let go.
+  silent; it has not let go. After a mistake, holders get longer: see `wrong_moves`.
 
 An *answer* tells a claimant what came of it: yours, wait or no. The node obeys it. A no fails the
 start, and lasts as long as its reason: see `answers`.
@@ -42,7 +42,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from eip_arbiter.decision import orders
+from eip_arbiter.decision import orders, wrong_moves
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
 from eip_arbiter.decision.snapshot import Node, Phase
@@ -117,24 +117,6 @@ def _goes_on(case: Case) -> bool:
     return not isinstance(would, Grant) or would.holder == address.holder
 
 
-def r040_flap_brake(case: Case) -> Decision | None:
-    """Too many automatic moves lately, another one is due, and the holder still runs it."""
-    moves = case.moves_in_window
-    if moves < case.policy.brake_moves or not case.holder_runs or case.group_leader:
-        return None
-    would = first_of(AUTOMATIC[1:], case)
-    if not isinstance(would, Grant) or would.holder == case.address.holder:
-        return None
-    if case.claimant and case.holder_is_silent(case.claimant):
-        return None
-    minutes = case.policy.brake_window_ms // 60_000
-    return Keep(
-        "R040",
-        f"{_holder(case)} keeps {_it(case)}, blocked: {moves} moves in {minutes} min put the flap "
-        f"brake on until time passes or `acknowledge`; else, by {would.rule}: {would.sentence}",
-    )
-
-
 def r050_unclaimed(case: Case) -> Decision | None:
     """Nobody holds the address, and somebody claims it."""
     if case.address.holder is not None or case.claimant is None:
@@ -165,9 +147,9 @@ def r070_silent(case: Case) -> Decision | None:
     if not case.holder_is_silent(case.claimant):
         return None
     silent_s = case.holder_silent_ms(case.claimant) / 1000
-    return _grant(
-        case, "R070", case.claimant, f"{_holder(case)} did not answer for {silent_s:.1f} s"
-    )
+    sentence = _to(case, case.claimant, f"{_holder(case)} did not answer for {silent_s:.1f} s")
+    taken = wrong_moves.record(case.snapshot, case.address, case.now_ms)
+    return Grant("R070", sentence, case.rested_on, case.claimant.instance_id, taken)
 
 
 def r071_quorate_side(case: Case) -> Decision | None:
@@ -237,7 +219,6 @@ def r999_keep(case: Case) -> Decision:
 
 
 AUTOMATIC: tuple[Rule, ...] = (
-    r040_flap_brake,
     r050_unclaimed,
     r060_instance_goes,
     r061_gave_up,

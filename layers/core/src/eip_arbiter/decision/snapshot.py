@@ -10,10 +10,11 @@ from dataclasses import dataclass, field
 from enum import Enum
 from hashlib import sha256
 from itertools import takewhile
+from typing import NamedTuple
 
 from eip_contract.answer import Answer
-from eip_contract.report import NodeReport, OrderProgress, ResourceState
 
+from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 
 ELASTIC_IP = "elastic-ip"
@@ -24,59 +25,6 @@ class Phase(Enum):
 
     SETTLED = "settled"
     MOVING = "moving"
-
-
-@dataclass(frozen=True, slots=True)
-class LastReport:
-    """What the arbiter keeps of a node's newest report, and when it received it.
-
-    `late_ms`: how long EventBridge had it before, beyond what its time stamp of whole seconds can
-    tell; 0 when it came at once.
-    """
-
-    received_at_ms: int
-    incarnation: int
-    seq: int
-    next_report_within_ms: int
-    node_name: str
-    pacemaker_state: str
-    quorate: bool
-    quorum_mode: str
-    members: tuple[str, ...]
-    resources: Mapping[str, ResourceState]
-    suspects: Mapping[str, int] = field(default_factory=dict)
-    awaiting: tuple[str, ...] = ()
-    failing: tuple[str, ...] = ()
-    public_ips: tuple[str, ...] | None = None
-    order: OrderProgress | None = None
-    late_ms: int = 0
-
-    @property
-    def said_at_ms(self) -> int:
-        """When EventBridge took it from the node, at the latest."""
-        return self.received_at_ms - self.late_ms
-
-    @classmethod
-    def of(cls, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> LastReport:
-        """Keeps what decisions need; clocks and places of the node stay behind."""
-        return cls(
-            received_at_ms=received_at_ms,
-            incarnation=report.incarnation,
-            seq=report.seq,
-            next_report_within_ms=report.next_report_within_ms,
-            node_name=report.node_name,
-            pacemaker_state=report.pacemaker.state,
-            quorate=report.pacemaker.quorate,
-            quorum_mode=report.pacemaker.quorum_mode,
-            members=report.pacemaker.members,
-            suspects={suspect.node_name: suspect.for_ms for suspect in report.suspects},
-            resources=dict(report.resources),
-            awaiting=report.awaiting,
-            failing=report.failing,
-            public_ips=report.public_ips,
-            order=report.order,
-            late_ms=late_ms,
-        )
 
 
 GOING_INSTANCE = ("stopping", "stopped", "shutting-down", "terminated")
@@ -185,6 +133,14 @@ def _digest(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
+class Taken(NamedTuple):
+    """A move off a silent node (R070), and how many wrong moves there were before it."""
+
+    incarnation: int
+    at_ms: int
+    wrong_before: int
+
+
 @dataclass(frozen=True, slots=True)
 class Address:
     """One floating address and the grant in force.
@@ -194,11 +150,12 @@ class Address:
     metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
     `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
-    nothing. `recent_moves_ms`: when it moved by itself. `denials`: so often
-    in a row the holder denied it, and EC2 had it there. `serve_without`: may its service start
-    before EC2 moved it? `denied_term`: the last one whose move EC2 said no to. `throttled`: EC2's
-    rate limit stopped the last try to move it.
-    `answers`: by instance id, what those are told who ask for it.
+    nothing. `denials`: so often in a row the holder denied it, and EC2 had it there.
+    `serve_without`: may its service start before EC2 moved it? `denied_term`: the last one whose
+    move EC2 said no to. `throttled`: EC2's rate limit stopped the last try to move it.
+    `answers`: by instance id, what those are told who ask for it. `taken`: see `wrong_moves`.
+    `granted_at_ms`: the last grant that was not for drift. `moves_in_a_row`: automatic
+    ones, each within an hour of the one before.
     Until its first grant, `found_at_ms`: when it was first seen where it is; `foreign`: that is
     outside the cluster. `advice`: how to tag it for this stack, where it names none; not stored.
     """
@@ -218,7 +175,9 @@ class Address:
     order: Order | None = None
     ended_orders: tuple[str, ...] = ()
     answers: Mapping[str, Answer] = field(default_factory=dict)
-    recent_moves_ms: tuple[int, ...] = ()
+    taken: Mapping[str, Taken] = field(default_factory=dict)
+    granted_at_ms: int = 0
+    moves_in_a_row: int = 0
     denials: int = 0
     wrong_tags: str = ""
     serve_without: bool = True
