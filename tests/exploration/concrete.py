@@ -6,6 +6,7 @@ A number stands for an instance, its interface and its name; an age stands for a
 from __future__ import annotations
 
 from eip_arbiter.decision import snapshot as shape
+from eip_arbiter.decision.last_report import LastReport
 from eip_contract.answer import SPLIT, Answer
 from eip_contract.fields import MAX_COUNTER
 from eip_contract.report import ResourceState
@@ -55,7 +56,7 @@ def _node(number: int, known: Known, size: int) -> shape.Node:
         instance_id=instance(number),
         interface_id=f"eni-{number}",
         private_ips=(f"10.0.0.{number}",),
-        report=shape.LastReport(
+        report=LastReport(
             received_at_ms=_ago(known.age),
             incarnation=said.boot,
             seq=0,

@@ -78,7 +78,7 @@ class ResourceAgent:
         os = types.SimpleNamespace(
             environ={},
             getppid=lambda: getcurrent().begun_by - self._parent(),  # type: ignore[attr-defined]
-            path=types.SimpleNamespace(isfile=lambda path: path in files, dirname=lambda _: "/run"),
+            path=types.SimpleNamespace(dirname=lambda _: "/run"),
             makedirs=lambda *_, **__: None,
             unlink=unlink,
             stat=lambda path: types.SimpleNamespace(st_mtime=files[path][1]),
@@ -97,6 +97,7 @@ class ResourceAgent:
             time=clock.time,
             open=lambda path, mode="r": _Mark(files, path, mode),
             ask=ask,
+            is_file=lambda path: path in files,
             NAME=resource,
             MARK=f"/run/mark-{resource}",
             PARENT=0,

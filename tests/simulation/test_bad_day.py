@@ -9,7 +9,7 @@ import pytest
 from simulation import acts_aimed, shims
 from simulation.acts import Scene
 from simulation.faults import Fault
-from simulation.test_standing_by import Stage
+from simulation.stage import Stage
 
 
 @pytest.fixture

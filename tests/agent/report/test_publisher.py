@@ -93,6 +93,7 @@ def test_another_kind_of_failure_is_said_after_five_minutes(
 
 
 def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
+    monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     kinds = ["timeout", "connect"] * 10
@@ -104,12 +105,9 @@ def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
             raise ExchangeError(kinds.pop(), "x")
         return found
 
-    stopping: Any = SimpleNamespace(is_set=lambda: False, wait=lambda _seconds: False)
+    monkeypatch.setattr("eip_agent.__main__.time", SimpleNamespace(sleep=lambda _seconds: None))
     metadata: Any = SimpleNamespace(identity=identity)
-    pats: list[int] = []
-    watchdog: Any = SimpleNamespace(pat=lambda: pats.append(len(kinds)))
-    assert _identity(metadata, stopping, watchdog) is found
-    assert len(pats) == 20, "the watchdog is fed after each question"
+    assert _identity(metadata) is found
     assert capsys.readouterr().out.count("\n") == 1
 
 

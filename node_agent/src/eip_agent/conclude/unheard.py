@@ -5,16 +5,9 @@ Its only witness is the metadata service, which may lag behind EC2.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from eip_contract.state_item import SETTLED, AddressStatus
 
-from eip_contract.state_item import SETTLED
-
-from eip_agent.remember.sight import NEVER, Sighting
-
-if TYPE_CHECKING:
-    from eip_contract.state_item import AddressStatus
-
-    from eip_agent.remember.sight import Sight
+from eip_agent.remember.sight import NEVER, Sight, Sighting
 
 ABSENCE_SECONDS = 5.0
 UNREAD_SECONDS = 1.0

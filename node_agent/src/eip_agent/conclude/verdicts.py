@@ -6,18 +6,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from eip_contract.answer import DENIED, FREE, HELD, NO, OPEN, YOURS, Answer
-from eip_contract.state_item import SETTLED
+from eip_contract.state_item import SETTLED, AddressStatus
 
 from eip_agent.conclude import unheard
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, holder_runs_it, lost_peers
 from eip_agent.remember.sight import NEVER, Sight
-
-if TYPE_CHECKING:
-    from eip_contract.state_item import AddressStatus
-
 
 READABLE_SECONDS = 15.0
 UNREGISTERED_SECONDS = 10.0

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from eip_contract.state_item import AddressStatus
 
-if TYPE_CHECKING:
-    from eip_contract.state_item import AddressStatus
-
-    from eip_agent.remember.sight import Sight
+from eip_agent.remember.sight import Sight
 
 SETTLING_SECONDS = 15.0
 """For so long Pacemaker's view may contradict the resource agent's last word."""

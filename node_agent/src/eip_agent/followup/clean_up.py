@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from syslog import LOG_WARNING
-from typing import TYPE_CHECKING
 
 from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import (
@@ -14,11 +13,8 @@ from eip_agent.conclude.verdicts import (
     may_start_again,
 )
 from eip_agent.conclude.view import holder_runs_it, resource_state
-from eip_agent.remember.sight import NEVER
-
-if TYPE_CHECKING:
-    from eip_agent.remember.memory import Words
-    from eip_agent.remember.sight import Sight
+from eip_agent.remember.memory import Words
+from eip_agent.remember.sight import NEVER, Sight
 
 _STABLE_SECONDS = 2.0
 """After a join, Pacemaker needs so long to learn what runs on the holder. After an outage of AWS,

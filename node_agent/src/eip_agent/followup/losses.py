@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import is_behind_a_cut, is_seen_now, runs_twice, taken_away
-from eip_agent.remember.sight import NEVER
-
-if TYPE_CHECKING:
-    from eip_agent.calls.commands import Run, Say
-    from eip_agent.remember.sight import Sight
+from eip_agent.remember.sight import NEVER, Sight
 
 _MONITORED_SECONDS, _LOOK_AGAIN_SECONDS = 20.0, 10.0
 

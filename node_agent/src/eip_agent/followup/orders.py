@@ -9,19 +9,14 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from eip_contract.report import OrderProgress
+from eip_contract.state_item import AddressStatus
 
+from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import is_seen_now
 from eip_agent.conclude.view import resource_state
-from eip_agent.remember.sight import NEVER, Chance
-
-if TYPE_CHECKING:
-    from eip_contract.state_item import AddressStatus
-
-    from eip_agent.calls.commands import Run, Say
-    from eip_agent.remember.sight import Sight
+from eip_agent.remember.sight import NEVER, Chance, Sight
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0

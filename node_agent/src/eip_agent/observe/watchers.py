@@ -121,10 +121,9 @@ class Watchers:
     def _stands(self, before: Sight, now: float) -> bool:
         """Whether the view in force, for want of a reading, goes on to stand.
 
-        Not where Corosync is gone: Pacemaker cannot do without, so two sources agree. Nor does it
-        stand that Pacemaker is offline, once Corosync, whose absence told so, is back.
+        Not where Corosync is gone: Pacemaker cannot do without, so two sources agree.
         """
-        if before.corosync_gone or before.pacemaker.state == "offline":
+        if before.corosync_gone:
             return False
         if self._first_look_at is None:
             self._first_look_at = now

@@ -9,13 +9,11 @@ import dataclasses
 import threading
 import time
 from syslog import LOG_WARNING
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
 from eip_agent.calls.outcome import Outcome
+from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Sight, Word
-
-if TYPE_CHECKING:
-    from eip_agent.remember.memory import Words
 
 
 class Board:

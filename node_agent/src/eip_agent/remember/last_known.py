@@ -9,17 +9,15 @@ from __future__ import annotations
 import json
 import os
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_contract.document import MALFORMED
 from eip_contract.state_item import ClusterStatus, read_status
 
+from eip_agent.remember.board import Board
 from eip_agent.remember.memory import read_json, replace_file
 from eip_agent.remember.sight import NEVER
-
-if TYPE_CHECKING:
-    from eip_agent.remember.board import Board
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 _LOOK_SECONDS, _KEEP_SECONDS = 5.0, 60.0
 

@@ -5,13 +5,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
+from eip_contract.answer import Answer
 from eip_contract.fields import NAME
-
-if TYPE_CHECKING:
-    from eip_contract.answer import Answer
-    from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.state_item import AddressStatus, ClusterStatus
 
 NEVER = float("-inf")
 

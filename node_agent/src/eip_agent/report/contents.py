@@ -4,19 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from eip_contract.fields import NAME
-from eip_contract.state_item import SETTLED
+from eip_contract.report import NodeReport, ResourceState
+from eip_contract.state_item import SETTLED, AddressStatus
 
 from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it
-
-if TYPE_CHECKING:
-    from eip_contract.report import NodeReport, ResourceState
-    from eip_contract.state_item import AddressStatus
-
-    from eip_agent.remember.sight import Sight
-    from eip_agent.settings import Settings
+from eip_agent.remember.sight import Sight
+from eip_agent.settings import Settings
 
 URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
 """How long a claim is repeated at the claim's cadence, and at the alert one: then it is no news."""

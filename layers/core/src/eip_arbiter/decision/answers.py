@@ -163,7 +163,7 @@ class _Asker:
         """Whether the holder claims the address, or did until a moment ago."""
         case, holder, resource = self.case, self.case.holder, self.case.address.resource
         report = holder.report if holder else None
-        if holder is None or report is None or case.instance_goes(holder):
+        if holder is None or report is None or claims.instance_goes(holder):
             return False
         if report.pacemaker_state == "offline":
             return False

@@ -43,7 +43,7 @@ class Case:
             for node in self.snapshot.own.values()
             if node.instance_id != self.address.holder
             and self.claims(node)
-            and not self.instance_goes(node)
+            and not claims.instance_goes(node)
             and (self.address.holder is None or self._is_against_the_grant(node))
         ]
         return tuple(sorted(claiming, key=self._rank))
@@ -143,11 +143,6 @@ class Case:
         """Whether the node claims the address now."""
         return self.is_fresh(node) and claims.is_claim(node, self.address.resource)
 
-    @staticmethod
-    def instance_goes(node: Node | None) -> str | None:
-        """EC2's word that the node's instance goes away, or None."""
-        return claims.instance_goes(node)
-
     def barred(self, node: Node) -> str | None:
         """Why the address must not come to this node, or not without harm, or None."""
         own = self.would_lose(node)
@@ -163,8 +158,8 @@ class Case:
         report = node.report
         if report is None or not self.is_fresh(node):
             return "has not reported lately"
-        if self.instance_goes(node):
-            return f"is {self.instance_goes(node)}, says EC2"
+        if claims.instance_goes(node):
+            return f"is {claims.instance_goes(node)}, says EC2"
         if report.pacemaker_state not in states:
             return f"says that its Pacemaker is {report.pacemaker_state}"
         return f"is unhealthy ({', '.join(report.failing)})" if report.failing else None

@@ -42,7 +42,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from eip_arbiter.decision import orders, wrong_moves
+from eip_arbiter.decision import claims, orders, wrong_moves
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
 from eip_arbiter.decision.snapshot import Node, Phase
@@ -126,7 +126,7 @@ def r050_unclaimed(case: Case) -> Decision | None:
 
 def r060_instance_goes(case: Case) -> Decision | None:
     """EC2 says that the holder's instance goes away, and another node claims."""
-    state = case.instance_goes(case.holder)
+    state = claims.instance_goes(case.holder)
     if state is None or case.claimant is None:
         return None
     return _grant(case, "R060", case.claimant, f"EC2 says that {_holder(case)} is {state}")

@@ -82,7 +82,7 @@ def of_node(node: Node, now_ms: int) -> Check:
         wrong.append("cannot read its metadata service: drift would not be seen")
     if node.wrong_tags:
         wrong.append(f"is not tagged as it should be: {node.wrong_tags}")
-    if gone := Case.instance_goes(node):
+    if gone := claims.instance_goes(node):
         wrong.append(f"is {gone}, says EC2")
     if wrong:
         return Check("node", ok=False, sentence=f"{node.name} {', and '.join(wrong)}")

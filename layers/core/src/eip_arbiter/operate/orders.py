@@ -202,7 +202,7 @@ def _refuse_move(case: Case, wish: _Wish) -> None:
         raise RefusedError(f"{it} is being moved; ask again in some seconds")
     if lacks := target.lacks(case.address.private_ip_index):
         raise RefusedError(f"{it} cannot come to {target.name}, which {lacks}")
-    gone = case.instance_goes(target)
+    gone = claims.instance_goes(target)
     why = f"is {gone}, says EC2" if gone else case.barred(target)
     if why and not wish.force:
         raise RefusedError(f"{target.name} {why}; `force` moves it all the same")

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
-from eip_arbiter.decision import readiness
+from eip_arbiter.decision import claims, readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.fleet.checks import running_on, said_since_ms
@@ -62,7 +62,7 @@ def node_view(node: Node, cases: Sequence[Case], zone: str, host: str) -> NodeVi
     if report and case.is_fresh(node):
         wrong += [f"is unhealthy ({', '.join(report.failing)})"] if report.failing else []
         wrong += [f"lost sight of {name}" for name in sorted(report.suspects)]
-    wrong += [f"is {gone}, says EC2"] if (gone := case.instance_goes(node)) else []
+    wrong += [f"is {gone}, says EC2"] if (gone := claims.instance_goes(node)) else []
     wrong += [f"has wrong tags: {node.wrong_tags}"] if node.wrong_tags else []
     for each in cases:
         if report and each.address.holder != node.instance_id:
