@@ -142,6 +142,7 @@ class World:
         self._aws = aws
         self._ec2 = aws.client("ec2", "lab")
         self._lock = threading.Lock()
+        self._replaced = 0
         self._versions = itertools.count(1)
         self._written = 0
         self._places: dict[str, tuple[str, str, str]] = {}
@@ -176,7 +177,9 @@ class World:
             The new one. Its private addresses are others, its disk is whatever the cluster keeps.
         """
         self._ec2.terminate_instances(InstanceIds=[self.nodes[name].instance_id])
-        node = self._node(name, list(self.nodes).index(name), taken=100)
+        # The emulator does not free the private addresses of a terminated instance.
+        node = self._node(name, list(self.nodes).index(name), taken=100 + 5 * self._replaced)
+        self._replaced += 1
         with self._lock:
             self.nodes[name] = node
             version, places = self._next_version(), dict(self._places)

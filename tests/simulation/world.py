@@ -102,14 +102,15 @@ class SimulatedCluster:
     def _allocate(
         self, region: Region, index: int, number: int, resource: str, setup: Setup
     ) -> str:
-        """Makes a resource's address, which starts anywhere if it is an overlay address."""
+        """Makes a resource's address, which starts on any node if it is an overlay address."""
         serve_without, overlay = (setup.seed + number + 1) % 4 > 0, setup.overlay
         if overlay and number in overlay.numbers:
             address = overlay.address(index, number, resource, serve_without=serve_without)
+            tagged = [node for node in self.nodes if node.name not in self.spares]
             region.routes.carry(
                 *(self.cluster_id, address),
                 vpc_id=f"vpc-{overlay.vpc(index)}",
-                interface_id=self.nodes[setup.seed % len(self.nodes)].interface_id,
+                interface_id=tagged[setup.seed % len(tagged)].interface_id,
             )
             return address.allocation_id
         allocation_id = f"eipalloc-{16 * (index + 1) + number + 1:017x}"
