@@ -235,7 +235,7 @@ def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
     node.region.grants = False
     node.region.grant(PEER)
     wait_until(lambda: node.act("monitor").returncode == 7, "the monitor says that it is lost")
-    said = "Refused starts could not be kept on disk"
+    said = "Writing to the state folder fails"
     wait_until(lambda: said in node.log(), "what cannot be kept is said")
     assert node.status()["refused_starts"] == ["eip"]
 
