@@ -23,18 +23,20 @@ def after(snapshot: Snapshot, report: NodeReport) -> Membership:
     living = snapshot.nodes.keys() - _terminated(snapshot)
     if node not in living:
         return known
+    if not known.members:
+        return _founded(snapshot, report)
     peers = living.intersection(report.peers) - {node}
     holders = living.intersection(a.holder for a in snapshot.addresses.values())
     belongs = not {node, *report.peers}.isdisjoint((*known.members, *known.joining))
-    if node in known.members or (node in holders and (belongs if known.members else peers)):
+    if node in known.members or (node in holders and belongs):
         return _admitted(known, {node, *peers})
     if belongs:
         return _admitted(known, (), joining={node})
-    if known.members and _serves(snapshot, node):
+    if _serves(snapshot, node):
         # An operator has made a copy the original. The old nodes must not take the address back.
         return _admitted(Membership(), holders | peers)
-    if known.members and report.corosync_cluster and node not in (*holders, *known.strangers):
-        return replace(known, strangers={**known.strangers, node: report.corosync_cluster})
+    if report.corosync_cluster and node not in (*holders, *known.strangers):
+        known = replace(known, strangers={**known.strangers, node: report.corosync_cluster})
     return known
 
 
@@ -58,6 +60,15 @@ def warning(snapshot: Snapshot, stranger: str) -> str:
         f"{stranger} --tags Key=eip-arbiter:cluster`. To serve from it in an emergency: "
         f"`eip-arbiter failover {cluster} --to {stranger} --force`"
     )
+
+
+def _founded(snapshot: Snapshot, report: NodeReport) -> Membership:
+    """Waits neither for a grant nor for the peers' reports: a copy's claim would be quicker."""
+    node = snapshot.nodes[report.instance_id]
+    places = {address.holder or address.interface_id for address in snapshot.addresses.values()}
+    met = {node.instance_id, *report.peers} - _terminated(snapshot)
+    founds = len(met) > 1 and places & {node.instance_id, node.interface_id}
+    return _admitted(Membership(), met if founds else ())
 
 
 def _admitted(

@@ -1,0 +1,43 @@
+"""After a lost table, the first report of the node that has the address keeps copies out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from builders import (
+    N1,
+    N2,
+    N3,
+    address,
+    claiming,
+    dead,
+    decided,
+    instance_id,
+    node_report,
+    snapshot,
+    standing_by,
+)
+from eip_arbiter.decision import members
+from eip_arbiter.decision.outcome import Grant
+
+FOUND_ON_N1 = address(holder=None, rule="")
+
+
+@pytest.mark.parametrize(("number", "is_served"), [(2, True), (3, False)])
+def test_only_the_real_standby_is_served_before_the_second_report(
+    number: int, is_served: bool
+) -> None:
+    known = members.after(snapshot(dead(), at=FOUND_ON_N1), node_report(1, peers=(N2,)))
+    later = replace(snapshot(dead(), claiming(number, node_name="n2")), membership=known)
+    assert isinstance(decided(later), Grant) == is_served
+
+
+def test_a_holder_whose_standby_is_down_founds_the_cluster() -> None:
+    assert members.after(snapshot(dead()), node_report(1, peers=(N2,))).members == (N1, N2)
+
+
+def test_copies_that_report_first_found_nothing() -> None:
+    copies = snapshot(claiming(3), standing_by(4), at=FOUND_ON_N1)
+    assert not members.after(copies, node_report(3, peers=(instance_id(4),))).members
+    assert not members.after(copies, node_report(4, peers=(N3,))).members
