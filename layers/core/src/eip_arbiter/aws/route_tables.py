@@ -65,6 +65,8 @@ class Carried:
     def address(self, wrong: str = "", stack: str = "") -> Address:
         """As the arbiter takes it; `wrong` is what else is known to be."""
         association, said = where(self.place, self.tables), self.said[0]
+        if all(_is_dead(table, self.place) for table in self.tables):
+            association = None  # A terminated node's interface would look like somebody else's.
         return Address(
             resource=said.resource,
             allocation_id=str(self.place),
