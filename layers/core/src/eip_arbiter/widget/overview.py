@@ -116,7 +116,7 @@ def _held(cluster: ClusterState) -> list[tuple[AddressState, str]]:
     snapshot = cluster.snapshot
     if snapshot is None:
         return []
-    called = labels(snapshot.nodes.values())
+    called = labels(snapshot.own.values())
     holders = [snapshot.addresses[address.resource].holder for address in cluster.addresses]
     return [
         (address, called.get(holder, holder) if holder else "")
