@@ -126,3 +126,17 @@ def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) ->
         local.hear(cluster.claims("n1", lost=("n3",), for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n3"
     assert cluster.snapshot.membership.members == (cluster.instance("n3"),)
+
+
+def test_a_forgotten_node_keeps_no_new_one_out(cluster: Cluster, local: Local) -> None:
+    local.operate({"verb": "forget", "cluster": cluster.id, "node": "n2"})
+    terminate(cluster, local, "n1")
+    n3_claims(cluster, local, 1)
+    assert cluster.world.holder() == "n3"
+
+
+def test_a_node_without_pacemaker_is_listed_though_nobody_has_met_it(
+    cluster: Cluster, local: Local
+) -> None:
+    local.hear(cluster.stands_by("n3"))
+    assert cluster.instance("n3") in checks.of_strangers(cluster.snapshot)[0].sentence

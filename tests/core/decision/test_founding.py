@@ -13,12 +13,14 @@ from builders import (
     claiming,
     dead,
     decided,
+    holding,
     instance_id,
     node_report,
     snapshot,
     standing_by,
 )
 from eip_arbiter.decision import members
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import Grant
 
 FOUND_ON_N1 = address(holder=None, rule="")
@@ -41,3 +43,17 @@ def test_copies_that_report_first_found_nothing() -> None:
     copies = snapshot(claiming(3), standing_by(4), at=FOUND_ON_N1)
     assert not members.after(copies, node_report(3, peers=(instance_id(4),))).members
     assert not members.after(copies, node_report(4, peers=(N3,))).members
+
+
+@pytest.mark.parametrize(("other_holder", "expected"), [(N1, (N1, N2)), (N3, (N3,))])
+def test_copies_become_the_members_only_with_the_last_address(
+    other_holder: str, expected: tuple[str, ...]
+) -> None:
+    addresses = {
+        "eip": address(holder=N3),
+        "db": replace(address(holder=other_holder), resource="db"),
+    }
+    both = replace(
+        snapshot(dead(), holding(3)), addresses=addresses, membership=Membership((N1, N2))
+    )
+    assert members.after(both, node_report(3)).members == expected

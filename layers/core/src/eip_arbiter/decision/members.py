@@ -32,7 +32,7 @@ def after(snapshot: Snapshot, report: NodeReport) -> Membership:
         return _admitted(known, {node, *peers})
     if belongs:
         return _admitted(known, (), joining={node})
-    if _serves(snapshot, node):
+    if holders.isdisjoint(known.members) and _serves(snapshot, node):
         # An operator has made a copy the original. The old nodes must not take the address back.
         return _admitted(Membership(), holders | peers)
     if report.corosync_cluster and node not in (*holders, *known.strangers):
@@ -53,7 +53,7 @@ def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
 
 def warning(snapshot: Snapshot, stranger: str) -> str:
     """What people read about a stranger."""
-    cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers[stranger]
+    cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers.get(stranger, "unknown")
     return (
         f"{stranger} (Corosync cluster {corosync}) is tagged for {cluster} but has never met a "
         f"member, so it gets no address. Take the tag off: `aws ec2 delete-tags --resources "

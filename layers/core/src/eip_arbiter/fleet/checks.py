@@ -47,7 +47,8 @@ def of_nodes(snapshot: Snapshot, now_ms: int) -> list[str]:
 
 def of_strangers(snapshot: Snapshot) -> list[Check]:
     """The instances that have the tag and are in another Corosync cluster."""
-    strangers = sorted(members.without(snapshot).strangers)
+    others = sorted(snapshot.nodes.keys() - snapshot.own.keys())
+    strangers = (i for i in others if not claims.instance_goes(snapshot.nodes[i]))
     return [Check("stranger", ok=False, sentence=members.warning(snapshot, i)) for i in strangers]
 
 

@@ -15,7 +15,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.decision import claims, decide
+from eip_arbiter.decision import claims, decide, members
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -151,7 +151,8 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     sentence = f"{who} is forgotten; if its agent still reports, it registers anew"
     line = narrating.line(snapshot, None, now, f"forget: {sentence}{author}")
     after = unless_lost(arbiter.store.forget(snapshot, (node.instance_id,), line))
-    arbiter.outbox.tell(after, after.waiting)
+    after = arbiter.outbox.tell(after, after.waiting)
+    arbiter.registry.admit(after, members.without(after, (node.instance_id,)))
     return {"outcome": "forgotten", "sentence": sentence}
 
 
