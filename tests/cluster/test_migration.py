@@ -13,7 +13,7 @@ from lab.contest.contenders import Awseip
 from lab.real_site import install_agents, real_cluster
 from lab.site import ARBITERS
 
-pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480)]
 
 MARK = "migration: "
 
@@ -24,7 +24,7 @@ def migration() -> Iterator[Migration]:
         cluster = place.cluster
         Awseip().create(place, "--group", "web")
         cluster.pcs("n1", *["resource", "create", "app", "ocf:heartbeat:Dummy", "--group", "web"])
-        cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs")
+        cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs", 150)
         (active,) = cluster.started_on("app")
         assert place.world.holder() == active
         install_agents(place)

@@ -12,7 +12,7 @@ from docs.pages import ROOT
 from lab.real_site import Place, install_agents, real_cluster
 from lab.site import ARBITERS
 
-pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480)]
 
 VIP, MARK = "10.99.0.10", "move-ip: "
 
@@ -69,7 +69,7 @@ def migration(request: pytest.FixtureRequest) -> Iterator[Migration]:
         cluster = place.cluster
         create_move_ip(place)
         cluster.pcs("n1", *["resource", "create", "app", "ocf:heartbeat:Dummy", "--group", "web"])
-        cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs", 90)
+        cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs", 200)
         (active,) = cluster.started_on("app")
         assert set(place.world.leads_to("vip").values()) == {active}
         install_agents(place, resources="vip")

@@ -67,8 +67,8 @@ TABLES_1, TABLES_2 = (
     f'{{ destination = "10.99.0.1{n}/32", route_tables = {{ a = "rtb-{n}" }} }}' for n in (1, 2)
 )
 OF_AN_INSTANCE = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
-OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT}
-OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT}
+OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT, tags.TAG_STACK}
+OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT, tags.TAG_STACK}
 
 
 def text(folder: str) -> str:

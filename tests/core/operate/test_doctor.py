@@ -42,15 +42,16 @@ class TestDoctor:
         said = [check["sentence"] for check in answer["checks"]]
         it = f"{cluster.public_ip} (eip)"
         assert said[0] == f"{cluster.id} is not paused"
-        assert said[3].startswith(f"a second stack could take {it}")
-        assert said[4:] == [
+        assert said[3].startswith("no two nodes have met yet")
+        assert said[4].startswith(f"a second stack could take {it}")
+        assert said[5:] == [
             f"n1 holds {it} under term 1 and runs it",
             f"EC2 has {it} where the state says",
             f"nobody else claims {it}",
             f"nothing holds a failover of {it} back",
             f"n2 could take {it} over: EC2 would move it there (dry run)",
         ]
-        assert answer["sentence"] == f"{cluster.id} is well: all 9 checks hold"
+        assert answer["sentence"] == f"{cluster.id} is well: all 10 checks hold"
         assert cluster.moves(since) == []
 
     @pytest.mark.parametrize(
