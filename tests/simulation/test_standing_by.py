@@ -221,3 +221,16 @@ def test_an_order_in_a_pause_takes_the_group_from_a_holder_without_pacemaker(see
     stage.unserved(10)
     stage.world.operator_failover(stage.cluster, stage.others[0], force=True)
     assert stage.unserved(30) <= 15
+
+
+def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(seed: int) -> None:
+    """As after a call that moved it and got no reply."""
+    stage = Stage(seed)
+    (other,) = stage.others
+    stage.ec2.refused[other.interface_id] += 1
+    stage.standby()
+    stage.unserved(15)
+    stage.world.meddle(stage.cluster, other, takes_off=False)
+    stage.unserved(15)
+    stage.standby(-1)
+    assert (stage.unserved(30), stage.serves(other)) == (0, True)

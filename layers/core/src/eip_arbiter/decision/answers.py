@@ -99,7 +99,10 @@ class _Asker:
         case, address = self.case, self.case.address
         if address.phase is Phase.SETTLED:
             return None
-        is_denied = address.is_denied and address.interface_id != self.node.interface_id
+        # A call that got no reply may have moved it before EC2 refused the next one.
+        is_shown = address.public_ip in (self.report.public_ips or ())
+        is_there = is_shown or address.interface_id == self.node.interface_id
+        is_denied = address.is_denied and not is_there
         wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING
         if is_denied and wants_it and _another_could_serve(case):
             return reasons.DENIED
