@@ -24,8 +24,8 @@ def python(request: pytest.FixtureRequest) -> str:
         return found
     if request.param == OURS:
         pytest.fail(f"Python {OURS} runs these tests, and was not found")
-    # A skip also in CI, which cannot install them: Debian packages one version, and the newest was
-    # in no package registry either (2026-11). The run's summary names each that was left out.
+    # A skip also in CI, which installs only Debian's packages, and Debian has one version.
+    # The run's summary names each that was left out.
     pytest.skip(f"Python {request.param} is missing: tested where the machine has it")
 
 
