@@ -109,7 +109,7 @@ class AgentProcess:
         self.clean_up = CleanUp(
             board.words, settings.resources, self._crm_resource, say, self._monotonic()
         )
-        self.introduction = Introduction(self._attrd_updater, say)
+        self.introduction = Introduction(settings, self._attrd_updater, say, self._monotonic())
         self.losses = Losses(self._crm_resource, say)
         self.orders = Orders(self._crm_resource, node.crm_attribute, say)
         self.reporter = Reporter(
@@ -345,7 +345,7 @@ class AgentProcess:
 
     def _attrd_updater(self, arguments: list[str]) -> str:
         peer = self.node.peer
-        peer.attribute = (peer.lives, arguments[-1].partition("@")[0])
+        peer.attribute = (peer.lives, arguments[-1])
         return ""
 
     def _crm_resource(self, arguments: list[str]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from eip_agent.observe.pacemaker import UNHEARD
 from eip_agent.remember.sight import PacemakerView
 
 from simulation.configuration import GROUP
@@ -47,13 +48,15 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
             failed_here.add(resource)
     tops = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
     online = [cluster.peers[name] for name in side.members]
+    said = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.lives}
     banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
     return PacemakerView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         dc=side.dc,
         quorate=cluster.quorate(side),
         members=side.members,
-        instances=tuple(p.attribute[1] for p in online if p.attribute[0] == p.lives),
+        instances=tuple(value.partition("@")[0] for value in said.values()),
+        heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
         lost=lost,
         under_way=any(
             cluster.peers[name].resources[resource].role in ("Starting", "Stopping")

@@ -44,6 +44,9 @@ AIMED_RUNS, AIMED_FAULTS = 0.12, (2, 3)
 LASTING_RUNS, LASTING_SECONDS = 0.25, 120.0
 """So many runs have faults that stay for so long after the last one began."""
 
+STRANGERS = 0.1
+"""In so many of them other instances have the cluster's tag."""
+
 LEAST_START_SECONDS = 20.0
 PUBLIC_WAYS = 0.25
 """So many of the others have nodes that talk to AWS by the public IPv4 address they were given."""
@@ -123,7 +126,8 @@ def make_setup(seed: int) -> Setup:
 
 def _of_one_version(seed: int) -> Setup:
     if random.Random(f"{seed} lasts").random() < LASTING_RUNS:
-        return lasting_setup(seed)
+        has_strangers = random.Random(f"{seed} has strangers").random() < STRANGERS
+        return strangers_setup(seed) if has_strangers else lasting_setup(seed)
     setup = _with_elastic_ips(seed)
     # By dice of their own, as below.
     dice = random.Random(f"{seed} overlay")
@@ -279,6 +283,8 @@ def lasting_setup(seed: int) -> Setup:
     if dice.random() < 0.5:  # first an obstacle, then a reason to move
         kinds[0] = dice.choice(("partition", "partition", "interface_refused"))
         kinds[1] = dice.choice(("order", "order", "standby", "holder_dies", "stop_stack"))
+        if dice.random() < 0.15:
+            kinds[0] = "cut_aws"
     return Setup(
         seed=seed,
         sizes=(nodes,),

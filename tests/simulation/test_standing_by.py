@@ -234,3 +234,41 @@ def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(s
     stage.unserved(15)
     stage.standby(-1)
     assert (stage.unserved(30), stage.serves(other)) == (0, True)
+
+
+@pytest.mark.parametrize("why", ["no way to AWS", "no tag"])
+def test_the_third_node_serves_when_nobody_hears_the_second(seed: int, why: str) -> None:
+    stage = Stage(seed, 3)
+    second, third = stage.others
+    if why == "no tag":
+        stage.ec2.untagged.add(second.instance_id)
+    else:
+        second.cuts_from_aws += 1
+    stage.unserved(70)
+    stage.active.cut_power()
+    assert 10 < stage.unserved(40) < 30
+    assert stage.serves(third)
+
+
+def test_a_holder_without_its_tag_wins_a_split_brain(seed: int) -> None:
+    stage = Stage(seed)
+    stage.ec2.untagged.add(stage.active.instance_id)
+    term = stage.term
+    stage.unserved(130)
+    stage.active.restart_agent(cleanly=True)
+    stage.unserved(20)
+    stage.cut()
+    assert (stage.unserved(40), stage.term) == (0, term)
+
+
+def test_a_start_waits_for_a_person_while_no_node_is_heard(seed: int) -> None:
+    """`break-glass` gives the person a minute to move the address."""
+    stage = Stage(seed, 3)
+    for node in stage.cluster.nodes:
+        node.cuts_from_aws += 1
+    stage.unserved(40)
+    stage.active.cut_power()
+    stage.unserved(45)
+    stage.world.meddle(stage.cluster, stage.others[0], takes_off=False)
+    stage.unserved(12)
+    assert stage.serves(stage.others[0])

@@ -84,6 +84,9 @@ class ToldByRegion(Watch):
         self.check(invariants.drift_is_real, old, after)
         self._note_grant(old, after)
         stopped_at = self.planned_stops.get((old.holder or "", after.resource), NEVER)
+        if stopped_at > self.last_granted.get(after.allocation_id, (NEVER, None))[0]:
+            # The node that Pacemaker chose cannot claim before it has a way to AWS.
+            stopped_at = max(stopped_at, self.node(after.holder).way_back_at)
         if after.rule in FOLLOWS_PACEMAKER and self.now - stopped_at < PLANNED_SECONDS:
             self.moved_by_pacemaker.add(key)
         if (

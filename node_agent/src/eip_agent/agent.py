@@ -78,9 +78,8 @@ class Agent:
         self._clean_up = CleanUp(words, settings.resources, ask_pacemaker, say, time.monotonic())
         self._losses = Losses(ask_pacemaker, say)
         self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
-        self._introduction = Introduction(
-            partial(attempt, shlex.split(settings.attrd_updater)), say
-        )
+        set_attribute = partial(attempt, shlex.split(settings.attrd_updater))
+        self._introduction = Introduction(settings, set_attribute, say, time.monotonic())
         self._health = Health(settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(

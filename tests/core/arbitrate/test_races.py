@@ -254,8 +254,8 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
     holders = []
 
     def untagged() -> None:
-        tag = [{"Key": CLUSTER_TAG}]
-        aws.client("ec2", "looks").delete_tags(Resources=[cluster.instance("n2")], Tags=tag)
+        tag = [{"Key": CLUSTER_TAG, "Value": "another"}]
+        aws.client("ec2", "looks").create_tags(Resources=[cluster.instance("n2")], Tags=tag)
         local.hear(cluster.claims("n2", incarnation=2))
         holders.append(cluster.holder)
 

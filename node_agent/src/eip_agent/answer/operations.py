@@ -121,7 +121,7 @@ class Operations:
                 if s.words.get(resource) is not word:
                     return _OVERTAKEN
                 verdict = start_verdict(s, resource, self._settings.metadata_lag_seconds)
-                if verdict.outcome == "granted" or s.now >= deadline:
+                if verdict.outcome in ("granted", "unheard") or s.now >= deadline:
                     return verdict
                 if verdict.outcome != "refused":
                     refused_at = NEVER

@@ -1,4 +1,4 @@
-"""What a node judges by itself while it hears no answer: whether an address is here.
+"""What a node judges while it hears no answer: is the address here, and is waiting of use?
 
 Its only witness is the metadata service, which may lag behind EC2.
 """
@@ -15,6 +15,8 @@ UNREAD_SECONDS = 1.0
 JUST_READ_SECONDS = 2.0
 UNHEARD_SECONDS = 10.0
 """A claim is in the state within a second or two, by either way."""
+CUT_OFF_SECONDS = 23.0
+"""A move to this node may cut its way to AWS for 20 s, and it has to connect again."""
 UNREGISTERED = "it does not know this instance: look at the instance's tag eip-arbiter:cluster"
 
 
@@ -36,6 +38,15 @@ def how_it_is_here(s: Sight, resource: str, address: AddressStatus, lag_seconds:
     if has_stayed(s, resource, address.public_ip, known_at, 0.0 if is_own else lag_seconds):
         return "has been on this instance, and nobody takes in what it says"
     return ""
+
+
+def makes_way(s: Sight, resource: str) -> bool:
+    """Whether a start gives up early, so that Pacemaker tries a node that the arbiter hears."""
+    began, address = s.words[resource].at, s.address(resource)
+    heard_at = s.status_at if s.answer(resource) else min(began, s.status_at)
+    has_waited = s.now - heard_at >= CUT_OFF_SECONDS and s.now - began >= UNHEARD_SECONDS
+    is_here = address is not None and address.public_ip in (s.public_ips or ())
+    return has_waited and not is_here and bool(s.pacemaker.heard - {s.node_name})
 
 
 def why_unheard(s: Sight, resource: str) -> str:

@@ -23,8 +23,8 @@ UNREGISTERED_SECONDS = 10.0
 class Verdict:
     """An outcome and the sentence for it.
 
-    Outcomes of a start: `granted`, `refused` (somebody else has the address), `waiting`; of a
-    monitor: `holds`, `lost`, `unknown`. `unread`: see `Word`.
+    Outcomes of a start: `granted`, `refused` (somebody else has the address), `waiting`, `unheard`
+    (it gives up); of a monitor: `holds`, `lost`, `unknown`. `unread`: see `Word`.
     """
 
     outcome: str
@@ -42,8 +42,8 @@ def start_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
     if address and (why := unheard.how_it_is_here(s, resource, address, lag_seconds)):
         text = f"{address.public_ip} {why}"
         return Verdict("granted", text, address.term, address.shown_ip, table_id, unread=True)
-    if address is None or answer is None:
-        return Verdict("waiting", unheard.why_unheard(s, resource))
+    if (gives_up := unheard.makes_way(s, resource)) or address is None or answer is None:
+        return Verdict("unheard" if gives_up else "waiting", unheard.why_unheard(s, resource))
     text = s.sentence(address, answer)
     if answer.reason == HELD:
         return Verdict("granted", text, address.term, address.shown_ip, table_id)
@@ -147,6 +147,8 @@ def may_start_again(s: Sight, resource: str) -> bool:
     """Whether the arbiter refuses this node no longer, and Pacemaker can be told so now."""
     answer = s.answer(resource)
     is_free = answer is not None and answer.reason in (FREE, HELD)
+    # A failed copy beside the holder's blocks the resource on all nodes, whatever the refusal.
+    is_free = is_free or runs_twice(s, resource)
     is_current = s.now - s.status_at < READABLE_SECONDS and not s.publish_trouble
     return is_free and is_current and is_seen_now(s) and s.pacemaker.state != "maintenance"
 

@@ -18,6 +18,7 @@ RC_DISCONNECTED = 102
 """`crm_mon`'s exit status and `<status code>` when no Pacemaker runs here."""
 
 INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
+UNHEARD = "-unheard"
 NO_XML = "crm_mon prints no XML"
 
 _BANNING = ("start", "monitor", "asyncmon", "promote")
@@ -68,19 +69,19 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
         if nodes[node_name].get("health") == "red"
         else (),
     )
-    under_way = any(map(_is_under_way, root.iter("resource")))
-    view = dataclasses.replace(view, under_way=under_way, instances=_instances(root, view.members))
-    return _with_resources(view, root, node_name, watched)
-
-
-def _instances(root: ET.Element, members: tuple[str, ...]) -> tuple[str, ...]:
-    said = (
-        attribute.get("value", "").partition("@")[0]
-        for name in members
+    said = {
+        name: value
+        for name in view.members
         for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
-        if attribute.get("name") == INSTANCE_ATTRIBUTE
+        if attribute.get("name") == INSTANCE_ATTRIBUTE and (value := attribute.get("value"))
+    }
+    view = dataclasses.replace(
+        view,
+        under_way=any(map(_is_under_way, root.iter("resource"))),
+        instances=tuple(filter(INSTANCE_ID.match, (v.partition("@")[0] for v in said.values()))),
+        heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
     )
-    return tuple(filter(INSTANCE_ID.match, said))
+    return _with_resources(view, root, node_name, watched)
 
 
 def own_nodes(text: str) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ class PacemakerView:
     `unfinished`: the groups among `tops` that do not run here as a whole; `broken`: those of
     them in which a member that is not watched has failed here, and is stopped.
     `instances`: the instance ids of the members whose agents have published them.
+    `heard`: the members whose agents say that the arbiter takes in their reports.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     `promotable`: the clones that have a promoted role.
     """
@@ -54,6 +55,7 @@ class PacemakerView:
     broken: frozenset[str] = frozenset()
     promotable: frozenset[str] = frozenset()
     instances: tuple[str, ...] = ()
+    heard: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 

@@ -1,4 +1,4 @@
-"""Tells the other nodes which instance this is, so that they can report whom they have met.
+"""Tells the other nodes which instance this is, and whether the arbiter hears it.
 
 A transient node attribute travels as far as Corosync's membership does, and is in no image.
 """
@@ -9,8 +9,10 @@ from syslog import LOG_WARNING
 
 from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import is_seen_now
-from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE
+from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, UNHEARD
 from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.report.contents import DELIVERY_SECONDS
+from eip_agent.settings import Settings
 
 _AGAIN_SECONDS = 30.0
 
@@ -18,18 +20,21 @@ _AGAIN_SECONDS = 30.0
 class Introduction:
     """Sets the attribute whenever Pacemaker does not show it."""
 
-    def __init__(self, attrd_updater: Run, say: Say) -> None:
-        self._run, self._say = attrd_updater, say
+    def __init__(self, settings: Settings, attrd_updater: Run, say: Say, now: float) -> None:
+        self._run, self._say, self._began = attrd_updater, say, now
+        self._echo_seconds = settings.calm_seconds + DELIVERY_SECONDS + settings.status_seconds
         self._tried_at, self._trouble = NEVER, ""
 
     def step(self, s: Sight) -> None:
         """One look."""
-        if not is_seen_now(s) or s.instance_id in s.pacemaker.instances:
+        is_heard = s.now - s.advanced_at.get(s.instance_id, self._began) < self._echo_seconds
+        shown = s.instance_id in s.pacemaker.instances, s.node_name in s.pacemaker.heard
+        if not is_seen_now(s) or shown == (True, is_heard):
             self._tried_at = NEVER
         elif s.now - self._tried_at >= _AGAIN_SECONDS:
             # Pacemaker writes only a value that is new, even if a join has lost the old one.
-            value, before = f"{s.instance_id}@{s.now:.0f}", self._trouble
-            self._tried_at = s.now
+            value = f"{s.instance_id}@{s.now:.0f}{'' if is_heard else UNHEARD}"
+            self._tried_at, before = s.now, self._trouble
             self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
             if self._trouble and not before:
                 text = "The other nodes cannot learn this instance's id"

@@ -179,9 +179,12 @@ class Registry:
             if found is None:
                 continue
             now = replace(_for_cluster(found[1], addresses), registered_for=node.registered_for)
-            if found[0] != snapshot.cluster_id:
+            if not found[0] and claims.is_live_holder(snapshot, node, self.clock()):
+                now = replace(now, wrong_tags=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
+            elif found[0] != snapshot.cluster_id:
                 gone[node.instance_id] = found[0]
-            elif now != replace(node, report=None, alarm_since_ms=None, ec2=None):
+                continue
+            if now != replace(node, report=None, alarm_since_ms=None, ec2=None):
                 self.store.register(snapshot.cluster_id, now, ())
                 changed = True
                 self.telemetry.decided(
@@ -200,7 +203,12 @@ class Registry:
     def _leave(self, cluster_id: str, instance_id: str, belongs_to: str) -> None:
         """Takes a node out of a cluster, if it is still registered there."""
         snapshot = self.store.read(cluster_id)
-        if snapshot is not None and instance_id in snapshot.nodes:
+        node = snapshot.nodes.get(instance_id) if snapshot else None
+        if (
+            snapshot
+            and node
+            and (belongs_to or not claims.is_live_holder(snapshot, node, self.clock()))
+        ):
             self._take_out(snapshot, {instance_id: belongs_to})
 
     def _take_out(self, snapshot: Snapshot, gone: Mapping[str, str]) -> Snapshot:
