@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -13,10 +14,13 @@ from lab.site import CLUSTER_ID
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
+MOST_SECONDS = float(os.environ.get("SERVED_SECONDS", "60"))
+"""10 on a machine that does nothing else."""
+
 
 @pytest.fixture(scope="module")
 def place() -> Iterator[Place]:
-    with real_cluster() as place:
+    with real_cluster(3) as place:
         install(place)
         yield place
 
@@ -27,41 +31,65 @@ def membership(place: Place) -> Membership:
     return snapshot.membership if snapshot else Membership()
 
 
-def have_met(place: Place) -> tuple[str, str]:
-    """The active node and the other one, once today's instances alone are the members."""
+def have_met(place: Place) -> list[str]:
+    """All nodes, the active one first, once today's instances alone are the members."""
     ids = {node.instance_id for node in place.world.nodes.values()}
     place.cluster.wait_until(lambda: set(membership(place).members) == ids, "they have met", 90)
-    place.cluster.wait_until(
-        lambda: place.cluster.started_on("eip") == (place.world.holder(),), "one serves", 90
-    )
-    return ("n1", "n2") if place.world.holder() == "n1" else ("n2", "n1")
+    place.cluster.wait_until(lambda: is_served(place), "one serves", 90)
+    return sorted(place.cluster.nodes, key=lambda node: node != place.world.holder())
+
+
+def is_served(place: Place) -> bool:
+    return place.cluster.started_on("eip") == (place.world.holder(),)
+
+
+def replace(place: Place, *nodes: str) -> None:
+    """New instances take the place of these, of which one was active."""
+    cluster = place.cluster
+    for step in (cluster.power_off, place.world.replace):
+        for node in nodes:
+            step(node)
+    if len(nodes) == len(cluster.nodes):
+        cluster.up()
+    seconds = cluster.wait_until(lambda: is_served(place), "another one serves", MOST_SECONDS)
+    print(f"{' '.join(nodes)} replaced: served after {seconds:.1f} s")  # noqa: T201
+    cluster.repair()
 
 
 def test_a_copy_gets_no_address_until_it_has_joined(place: Place) -> None:
-    """It has the standby's disk, name and tags, and no link to the active node."""
-    (active, copy), cluster = have_met(place), place.cluster
+    """It has a standby's disk, name and tags, and no link to the real nodes."""
+    (active, standby, copy), cluster = have_met(place), place.cluster
     cluster.power_off(copy)
     cluster.partition(copy)
-    instance = place.world.replace(copy).instance_id
+    instance, began = place.world.replace(copy).instance_id, place.aws.journal.now()
     cluster.power_on(copy)
     cluster.wait_until(lambda: instance in membership(place).strangers, "it is noticed", 120)
     assert membership(place).strangers[instance] != "unnamed"
-    cluster.stop(active)
-    cluster.clean_up("eip", copy)
-    cluster.wait_until(
-        lambda: "never met a member" in cluster.run(copy, ["crm_mon", "-1"]).stdout, "it is refused"
-    )
-    assert place.world.holder() == active
-    cluster.heal()
-    cluster.start(active)
-    have_met(place)
+
+    def is_refused() -> bool:
+        return "never met a member" in cluster.run(copy, ["crm_mon", "-1"]).stdout
+
+    for harm, node in (
+        (cluster.power_off, active),
+        (cluster.stop, standby),
+        (cluster.power_off, standby),
+    ):
+        cluster.wait_until(is_refused, "it is refused", 60)
+        harm(node)
+        cluster.run(copy, ["crm_resource", "--cleanup"])
+        cluster.wait_until(lambda: place.world.holder() == standby, "the real standby has it")
+    cluster.wait_until(is_refused, "it is refused with no real node left", 60)
+    assert len(place.aws.journal.moves(since=began)) == 1
+    cluster.repair()
 
 
-def test_two_new_nodes_at_once_serve_and_fail_over(place: Place) -> None:
-    have_met(place)
-    for step in (place.cluster.power_off, place.world.replace, place.cluster.power_on):
-        for node in place.cluster.nodes:
-            step(node)
-    active, standby = have_met(place)
-    place.cluster.power_off(active)
-    place.cluster.wait_until(lambda: place.world.holder() == standby, "the standby takes over")
+def test_all_nodes_are_replaced_one_after_the_other(place: Place) -> None:
+    for node in place.cluster.nodes:
+        if have_met(place)[0] != node:
+            place.cluster.move_resource("eip", node)
+        replace(place, node)
+
+
+@pytest.mark.parametrize("count", [3, 2])
+def test_several_nodes_are_replaced_at_once(place: Place, count: int) -> None:
+    replace(place, *have_met(place)[:count])

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable
-from dataclasses import replace
 
 from eip_contract.fields import MAX_COUNTER
 from eip_contract.report import ResourceState, Suspect
@@ -136,14 +135,11 @@ def late_twin(scene: Scene) -> End | None:
     """A node gets a wrong tag and is forgotten; once it is right, an old report comes twice."""
     node, world = holder_of(scene), scene.world
     last = node.agent.last_report if node.agent else None
-    instances = world.region.ec2.instances
-    if last is None or node.instance_id in world.watch.untagged_since or node.peer.process.frozen:
+    untagged = world.region.ec2.untagged
+    if last is None or node.instance_id in untagged or node.peer.process.frozen:
         return None
-
-    def tag(cluster_id: str) -> None:
-        instances[node.instance_id] = replace(instances[node.instance_id], cluster_id=cluster_id)
-
-    tag("typo")
+    untagged.add(node.instance_id)
+    world.region.ec2.typos[node.instance_id] = "typo"
     world.watch.untagged(node)
     node.restart_agent(cleanly=False)
     world.watch.disturb(node)
@@ -153,7 +149,8 @@ def late_twin(scene: Scene) -> End | None:
         world.loop.at(HEARD_SECONDS - TWIN_QUIET_SECONDS, be_heard)
 
     def deliver() -> None:
-        tag(node.cluster_id)
+        untagged.discard(node.instance_id)
+        del world.region.ec2.typos[node.instance_id]
         world.watch.tagged_again(node)
         world.region.deliver_twin(last)
 

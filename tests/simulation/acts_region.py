@@ -87,18 +87,21 @@ def wrong_resource_tag(scene: Scene) -> End | None:
 
 
 def untag_node(scene: Scene) -> End | None:
-    """A node's cluster tag is taken away, and given back later; its agent may be restarted."""
+    """A node's cluster tag is removed or mistyped for a while; its agent may be restarted."""
     node, untagged = scene.node, scene.world.region.ec2.untagged
     if node.stays_off or node.instance_id in untagged:
         return None
     untagged.add(node.instance_id)
-    scene.world.watch.untagged(node)
+    if scene.world.setup.seed % 2:
+        scene.world.region.ec2.typos[node.instance_id] = "typo"
+        scene.world.watch.untagged(node)
     restarts = scene.fault.amount < 0.7
     if restarts and node.powered and not node.peer.process.frozen:
         node.restart_agent(cleanly=True)
 
     def end() -> None:
         scene.world.watch.tagged_again(node)
+        scene.world.region.ec2.typos.pop(node.instance_id, None)
         untagged.discard(node.instance_id)
         if restarts and node.powered and not node.peer.process.frozen:
             node.restart_agent(cleanly=True)

@@ -26,9 +26,7 @@ SEEN_SECONDS = 40.0
 
 
 def not_to_an_untagged_node(watch: Watch, old: Address, after: Address) -> str | None:
-    """No address goes to an instance that EC2's tags do not count to the cluster."""
-    if old.holder in watch.untagged_since:
-        watch.untagged_since[old.holder] = watch.now  # a holder needs no tag
+    """No address goes to an instance that is tagged for another cluster."""
     since = watch.untagged_since.get(after.holder or "")
     if since is None or after.holder == old.holder:
         return None

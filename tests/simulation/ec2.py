@@ -57,6 +57,9 @@ class ModelEc2:
     untagged: set[str] = field(default_factory=set)
     """Instances and allocations whose cluster's tag was taken away, or not yet given."""
 
+    typos: dict[str, str] = field(default_factory=dict)
+    """What some of those instances are tagged for instead."""
+
     refusing: int = 0
     """So many of the next calls are throttled, and no more."""
 

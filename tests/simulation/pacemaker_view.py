@@ -57,6 +57,7 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         members=side.members,
         instances=tuple(value.partition("@")[0] for value in said.values()),
         heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
+        online=frozenset(n for n in side.members if cluster.configuration.state_of(n) == "online"),
         lost=lost,
         under_way=any(
             cluster.peers[name].resources[resource].role in ("Starting", "Stopping")

@@ -155,7 +155,9 @@ class RegionPorts(Ports):
         found = region.ec2.instances.get(instance_id)
         if found is None:
             return None
-        return ("" if instance_id in region.ec2.untagged else found.cluster_id), found.node
+        if instance_id in region.ec2.untagged:
+            return region.ec2.typos.get(instance_id, ""), found.node
+        return found.cluster_id, found.node
 
     def addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """EC2's addresses that are tagged for a cluster."""

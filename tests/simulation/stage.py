@@ -13,16 +13,28 @@ from simulation.node import Node
 from simulation.overlay import Overlay
 from simulation.setup import Setup, lasting_setup
 from simulation.standing_by import serves
-from simulation.world import World, run
+from simulation.world import SimulatedCluster, World, run
 
 
 class Stage:
-    """A cluster that has been calm for a minute. Nothing happens but what a test does."""
+    """A cluster that has been calm for a minute. Nothing happens but what a test does.
 
-    def __init__(self, seed: int, nodes: int = 2, *, group: bool = False, **more: Any) -> None:
+    `prepare` is called before the nodes boot.
+    """
+
+    def __init__(
+        self,
+        seed: int,
+        nodes: int = 2,
+        *,
+        group: bool = False,
+        prepare: Callable[[SimulatedCluster], object] = lambda _: None,
+        **more: Any,
+    ) -> None:
         calm = replace(lasting_setup(seed), faults=(), calm_from=1e9, stops_without_quorum=False)
         more.setdefault("addresses", 1 + group)
         self.world = World(replace(calm, sizes=(nodes,), group=group, **more))
+        prepare(self.world.clusters[0])
         self.world.begin()
         self.cluster, self.ec2 = self.world.clusters[0], self.world.region.ec2
         self.unserved(60)

@@ -38,9 +38,9 @@ def test_the_refused_node_takes_over_when_the_holder_gives_up(seed: int, how: st
 
 
 @pytest.mark.parametrize("how", ["cluster stop", "power loss"])
-def test_a_holder_without_its_tag_serves_on_and_is_replaced_as_ever(seed: int, how: str) -> None:
+def test_members_without_their_tags_serve_on_and_fail_over(seed: int, how: str) -> None:
     stage = Stage(seed)
-    stage.ec2.untagged.add(stage.active.instance_id)
+    stage.ec2.untagged.update(node.instance_id for node in stage.cluster.nodes)
     assert stage.unserved(300) == 0
     assert stage.serves(stage.active)
     GIVES_UP[how][0](stage)
@@ -236,12 +236,13 @@ def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(s
     assert (stage.unserved(30), stage.serves(other)) == (0, True)
 
 
-@pytest.mark.parametrize("why", ["no way to AWS", "no tag"])
+@pytest.mark.parametrize("why", ["no way to AWS", "wrong tag"])
 def test_the_third_node_serves_when_nobody_hears_the_second(seed: int, why: str) -> None:
     stage = Stage(seed, 3)
     second, third = stage.others
-    if why == "no tag":
+    if why == "wrong tag":
         stage.ec2.untagged.add(second.instance_id)
+        stage.ec2.typos[second.instance_id] = "typo"
     else:
         second.cuts_from_aws += 1
     stage.unserved(70)
@@ -261,14 +262,24 @@ def test_a_holder_without_its_tag_wins_a_split_brain(seed: int) -> None:
     assert (stage.unserved(40), stage.term) == (0, term)
 
 
-def test_a_start_waits_for_a_person_while_no_node_is_heard(seed: int) -> None:
+@pytest.mark.parametrize("third_is", ["cut off", "on standby", "without an agent"])
+def test_a_start_waits_for_a_person_if_no_other_node_can_serve(seed: int, third_is: str) -> None:
     """`break-glass` gives the person a minute to move the address."""
     stage = Stage(seed, 3)
-    for node in stage.cluster.nodes:
-        node.cuts_from_aws += 1
+    (second, third), pacemaker = stage.others, stage.cluster.pacemaker
+    second.cuts_from_aws += 1
+    third.cuts_from_aws += third_is == "cut off"
+    pacemaker.configuration.standby[third.name] += third_is == "on standby"
+    if third_is == "without an agent" and third.agent:
+        third.cuts_from_aws += 1
+        stage.world.loop.freeze(third.agent.process)
     stage.unserved(40)
     stage.active.cut_power()
+    if third_is == "without an agent":  # its attribute still says that it is heard
+        stage.unserved(120)
+        del second.peer.side.cib.failures["eip", second.name]
+        pacemaker.configured()
     stage.unserved(45)
-    stage.world.meddle(stage.cluster, stage.others[0], takes_off=False)
+    stage.world.meddle(stage.cluster, second, takes_off=False)
     stage.unserved(12)
-    assert stage.serves(stage.others[0])
+    assert stage.serves(second)

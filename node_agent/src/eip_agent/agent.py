@@ -79,7 +79,7 @@ class Agent:
         self._losses = Losses(ask_pacemaker, say)
         self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
         set_attribute = partial(attempt, shlex.split(settings.attrd_updater))
-        self._introduction = Introduction(settings, set_attribute, say, time.monotonic())
+        self._introduction = Introduction(settings, set_attribute, say)
         self._health = Health(settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(

@@ -42,6 +42,7 @@ class Operations:
     ) -> None:
         self._board, self._settings, self._say = board, settings, say
         self._health = health
+        self._made_way: dict[str, float] = {}
         self._reporter, self._publisher, self._clean_up = reporter, publisher, clean_up
 
     def handle(self, request: Mapping[str, Any], alive: Alive) -> Mapping[str, Any]:
@@ -121,7 +122,12 @@ class Operations:
                 if s.words.get(resource) is not word:
                     return _OVERTAKEN
                 verdict = start_verdict(s, resource, self._settings.metadata_lag_seconds)
-                if verdict.outcome in ("granted", "unheard") or s.now >= deadline:
+                # Only once: a start that comes back unheard is that of a person who breaks glass.
+                heard_at = s.advanced_at.get(s.instance_id, NEVER)
+                if verdict.outcome == "unheard" and self._made_way.get(resource) != heard_at:
+                    self._made_way[resource] = heard_at
+                    return verdict
+                if verdict.outcome == "granted" or s.now >= deadline:
                     return verdict
                 if verdict.outcome != "refused":
                     refused_at = NEVER

@@ -46,7 +46,8 @@ def makes_way(s: Sight, resource: str) -> bool:
     heard_at = s.status_at if s.answer(resource) else min(began, s.status_at)
     has_waited = s.now - heard_at >= CUT_OFF_SECONDS and s.now - began >= UNHEARD_SECONDS
     is_here = address is not None and address.public_ip in (s.public_ips or ())
-    return has_waited and not is_here and bool(s.pacemaker.heard - {s.node_name})
+    others = (s.pacemaker.heard & s.pacemaker.online) - {s.node_name}
+    return has_waited and not is_here and bool(others)
 
 
 def why_unheard(s: Sight, resource: str) -> str:

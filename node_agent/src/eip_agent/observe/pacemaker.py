@@ -51,6 +51,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
         dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
         quorate=dc is not None and is_true(dc, "with_quorum"),
         members=tuple(sorted(name for name, node in nodes.items() if is_true(node, "online"))),
+        online=frozenset(name for name in nodes if _own_state(nodes[name], {}) == "online"),
         lost=_offline(nodes, expected_up=True) - {node_name},
         left=_offline(nodes, expected_up=False) - {node_name},
         node_ids={

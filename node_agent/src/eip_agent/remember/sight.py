@@ -19,7 +19,7 @@ class PacemakerView:
 
     `node_name` is this node's, as Pacemaker spells it, empty where it shows no such node;
     `unreadable` says why the state is `unknown`. `strange` are members whose names no report can
-    carry, which are therefore left out.
+    carry, which are therefore left out. `online` are members that may run resources.
     `lost` are nodes that went without a word, `left` those that said goodbye. `roles` has a report
     state for each watched resource on this node, `running_on` the nodes where it runs unharmed,
     `tops` the outermost group or clone around it, `failed_here` those that failed here.
@@ -41,6 +41,7 @@ class PacemakerView:
     dc: str | None = None
     quorate: bool = False
     members: tuple[str, ...] = ()
+    online: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
     left: frozenset[str] = frozenset()
     node_ids: Mapping[str, int] = dataclasses.field(default_factory=dict)

@@ -20,14 +20,14 @@ _AGAIN_SECONDS = 30.0
 class Introduction:
     """Sets the attribute whenever Pacemaker does not show it."""
 
-    def __init__(self, settings: Settings, attrd_updater: Run, say: Say, now: float) -> None:
-        self._run, self._say, self._began = attrd_updater, say, now
+    def __init__(self, settings: Settings, attrd_updater: Run, say: Say) -> None:
+        self._run, self._say = attrd_updater, say
         self._echo_seconds = settings.calm_seconds + DELIVERY_SECONDS + settings.status_seconds
         self._tried_at, self._trouble = NEVER, ""
 
     def step(self, s: Sight) -> None:
         """One look."""
-        is_heard = s.now - s.advanced_at.get(s.instance_id, self._began) < self._echo_seconds
+        is_heard = s.now - s.advanced_at.get(s.instance_id, NEVER) < self._echo_seconds
         shown = s.instance_id in s.pacemaker.instances, s.node_name in s.pacemaker.heard
         if not is_seen_now(s) or shown == (True, is_heard):
             self._tried_at = NEVER

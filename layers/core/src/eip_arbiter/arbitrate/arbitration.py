@@ -169,7 +169,7 @@ class Arbiter:
             self._look_up(report)
         except (ReportRejected, MoveFailedError) as error:
             if isinstance(error, NotTaggedError) and error.tagged_for is not None:
-                return  # It was taken out, or will be once it holds nothing.
+                return  # It was taken out, or needs no tag.
             if isinstance(error, ReportRejected):
                 as_it_was = replace(node, registered_for=report.incarnation)
                 self.store.register(report.cluster_id, as_it_was, ())

@@ -179,7 +179,7 @@ class Registry:
             if found is None:
                 continue
             now = replace(_for_cluster(found[1], addresses), registered_for=node.registered_for)
-            if not found[0] and claims.is_live_holder(snapshot, node, self.clock()):
+            if not found[0] and members.needs_no_tag(snapshot, node.instance_id):
                 now = replace(now, wrong_tags=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
             elif found[0] != snapshot.cluster_id:
                 gone[node.instance_id] = found[0]
@@ -203,12 +203,8 @@ class Registry:
     def _leave(self, cluster_id: str, instance_id: str, belongs_to: str) -> None:
         """Takes a node out of a cluster, if it is still registered there."""
         snapshot = self.store.read(cluster_id)
-        node = snapshot.nodes.get(instance_id) if snapshot else None
-        if (
-            snapshot
-            and node
-            and (belongs_to or not claims.is_live_holder(snapshot, node, self.clock()))
-        ):
+        stays = snapshot and not belongs_to and members.needs_no_tag(snapshot, instance_id)
+        if snapshot and instance_id in snapshot.nodes and not stays:
             self._take_out(snapshot, {instance_id: belongs_to})
 
     def _take_out(self, snapshot: Snapshot, gone: Mapping[str, str]) -> Snapshot:

@@ -55,12 +55,6 @@ def is_claim(node: Node, resource: str) -> bool:
     return report.pacemaker_state in RUNNING_PACEMAKER
 
 
-def is_live_holder(snapshot: Snapshot, node: Node, now_ms: int) -> bool:
-    """Whether a node reports and holds an address: so long it needs no tag."""
-    holders = {address.holder for address in snapshot.addresses.values()}
-    return node.instance_id in holders and is_fresh(node, now_ms)
-
-
 def gave_up(node: Node, resource: str) -> str | None:
     """Why the node's own last word lets the address go, or None."""
     report = node.report

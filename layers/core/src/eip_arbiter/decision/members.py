@@ -51,6 +51,12 @@ def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
     return Membership(members, joining, {i: c for i, c in known.strangers.items() if i in living})
 
 
+def needs_no_tag(snapshot: Snapshot, instance_id: str) -> bool:
+    """Whether it stays without its tag: a tool that resets tags must not end the failover."""
+    holders = (address.holder for address in snapshot.addresses.values())
+    return instance_id in (*snapshot.membership.members, *holders)
+
+
 def warning(snapshot: Snapshot, stranger: str) -> str:
     """What people read about a stranger."""
     cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers.get(stranger, "unknown")
