@@ -10,7 +10,7 @@ from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.decision.membership import Membership
 
 from lab.real_site import Place, install, real_cluster
-from lab.site import CLUSTER_ID
+from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
@@ -93,3 +93,12 @@ def test_all_nodes_are_replaced_one_after_the_other(place: Place) -> None:
 @pytest.mark.parametrize("count", [3, 2])
 def test_several_nodes_are_replaced_at_once(place: Place, count: int) -> None:
     replace(place, *have_met(place)[:count])
+
+
+def test_a_start_that_nobody_hears_makes_way_for_the_third_node(place: Place) -> None:
+    (active, second, third), cluster = have_met(place), place.cluster
+    cluster.pcs(active, "constraint", "location", "eip", "prefers", f"{second}=10")
+    cluster.cut_aws(second)
+    cluster.power_off(active)
+    cluster.wait_started("eip", third, seconds=START_TIMEOUT_SECONDS - 5)
+    assert "did not answer in time" in cluster.run(third, ["crm_mon", "-1"]).stdout

@@ -48,12 +48,13 @@ def test_the_agent_must_see_what_the_doctor_sees(answer: dict[str, Any], says: s
 
 
 def test_names_are_told_as_pacemaker_says_them() -> None:
-    assert not list(sight.judge_name("HANA01", "", "hana01"))
-    (other,), (silent,) = sight.judge_name("n1", "", "ip-1"), sight.judge_name("", "no", "ip-1")
+    assert not list(sight.judge_names(PacemakerView("online", "HANA01"), "", "hana01"))
+    (other,) = sight.judge_names(PacemakerView("online", "n1"), "", "ip-1")
+    (silent,) = sight.judge_names(PacemakerView(), "no", "ip-1")
     assert other.found == "Pacemaker calls this node n1, not ip-1"
     assert "no; taken for ip-1" in silent.found
     strange = PacemakerView("online", "n1", strange=("n 3",))
-    assert "'n 3'" in only(sight.judge_strangers(strange))[1]
+    assert "'n 3'" in only(sight.judge_names(strange, "", "n1"))[1]
 
 
 def test_a_failover_to_a_remote_node_is_none() -> None:

@@ -153,3 +153,13 @@ def running(files: Files, text: str) -> str:
 def test_a_whole_group_moves_on_from_where_a_part_of_it_is(files: Files) -> None:
     text = cib(group(EIP, primitive("app")), nodes={"n1": ran("eip") + starting("app"), "n2": ""})
     assert files.ask(text, resource="web").next_node == "n2"
+
+
+def test_what_keeps_away_from_another_resource_needs_no_node_to_itself(files: Files) -> None:
+    """No node could run both alone, but a failover leaves two nodes."""
+    apart = "<rsc_colocation id='c' rsc='eip' with-rsc='app' score='-INFINITY'/>"
+    stays = "<rsc_location id='l' rsc='app' node='n2' score='INFINITY'/>"
+    nodes = {"n1": ran("eip"), "n2": ran("app"), "n3": ""}
+    text = cib(EIP + primitive("app"), nodes=nodes, constraints=apart + stays)
+    could = [files.ask(text, node, quorum=MAJORITY, holder="n1").could_run for node in nodes]
+    assert could == [True, False, True]

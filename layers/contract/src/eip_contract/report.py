@@ -67,7 +67,7 @@ class ResourceState:
     machines' clocks are never compared.
 
     Next is what Pacemaker's scheduler would do, None where it could not be asked: `could_run`,
-    whether the resource would run on this node if all others failed; `next_node`, on which node it
+    whether the resource would run on this node, given the chance; `next_node`, on which node it
     would run if the address's holder failed (without one, the node on which Pacemaker has it),
     empty for nowhere; it may be a remote node. `why_not` says why one of them is no good news. No
     decision by itself rests on these; readiness and orders do.

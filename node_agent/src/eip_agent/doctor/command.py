@@ -63,11 +63,9 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         findings.append(local.no_agent(str(error), refused=error.refused))
     findings += _about_the_socket(settings.socket)
     findings += local.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
-    name = view.node_name or settings.node_name
-    findings += sight.judge_name(name, looking.naming.trouble, settings.node_name)
-    settings = dataclasses.replace(settings, node_name=name)
+    findings += sight.judge_names(view, looking.naming.trouble, settings.node_name)
+    settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
     findings += _about_the_cluster(settings, view, holders)
-    findings += sight.judge_strangers(view)
     findings += local.check_here(view)
     return findings + (region.examine(settings, fixed, answer) if usable else [])
 

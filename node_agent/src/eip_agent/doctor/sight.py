@@ -85,22 +85,18 @@ def _misled(cib: Cib) -> str:
     return ""
 
 
-def judge_strangers(view: PacemakerView) -> Iterator[Finding]:
-    """Members that no report can name are nobody's peers."""
-    if view.strange:
-        text = f"a report cannot carry the names of {', '.join(map(ascii, view.strange))}"
-        todo = "give each node a name of at most 64 letters, digits, dots, dashes and underscores"
-        yield warning("Node names", text, todo)
-
-
-def judge_name(pacemakers: str, trouble: str, settings_name: str) -> Iterator[Finding]:
-    """Judges this node's name; `trouble` is why Pacemaker does not say it."""
+def judge_names(view: PacemakerView, trouble: str, settings_name: str) -> Iterator[Finding]:
+    """Judges the nodes' names; `trouble` is why Pacemaker does not say this one's."""
     check = "Node name"
     if trouble:
         text = f"Pacemaker does not say what it calls this node: {trouble}"
         yield note(check, f"{text}; taken for {settings_name}")
-    elif pacemakers.lower() != settings_name.lower():
-        yield note(check, f"Pacemaker calls this node {pacemakers}, not {settings_name}")
+    elif view.node_name.lower() not in ("", settings_name.lower()):
+        yield note(check, f"Pacemaker calls this node {view.node_name}, not {settings_name}")
+    if view.strange:
+        text = f"a report cannot carry the names of {', '.join(map(ascii, view.strange))}"
+        todo = "give each node a name of at most 64 letters, digits, dots, dashes and underscores"
+        yield warning("Node names", text, todo)
 
 
 def _writable(marked: ET.Element, path: str) -> bool:

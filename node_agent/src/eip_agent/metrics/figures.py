@@ -35,7 +35,7 @@ METRICS = {
     "peer_seen": "Whether Pacemaker and Corosync see the peer. None for one that left cleanly.",
     "node_healthy": "Whether Pacemaker's node health lets resources run here.",
     "resource_state": "The resource's state on this node: 1 for the state that it is in.",
-    "resource_could_run": "Whether Pacemaker could run the resource here if all others failed.",
+    "resource_could_run": "Whether Pacemaker could run the resource here.",
     "failover_possible": "Whether Pacemaker would start it elsewhere if the active node failed.",
     "address_held": "Whether this is the active node, by the control plane's record.",
     "address_associated": "Whether the address is on this instance, by the metadata service.",

@@ -90,19 +90,19 @@ class _Question:
         return Chance(could_run, next_node, _printable(why if could_run else why_here))
 
     def _could_run(self, name: str) -> tuple[bool | None, str]:
-        """Whether it would run on this node without all others.
+        """Whether it would run on this node alone, or beside the nodes that a failover leaves.
 
-        As if quorate and as if all others were fenced: this is about the node. What the rest can do
+        As if quorate and as if the others were fenced: this is about the node. What the rest can do
         without others is for `_next`.
         """
         node, parts = self._cib.settings.node_name, self._parts[name]
-        others = frozenset(self._view.members) - {node}
-        case = Case(others, True, aside=remotes(self._root))
-        found = self._simulation.after(case)
+        alone = Case(frozenset(self._view.members) - {node}, True, aside=remotes(self._root))
+        for case in (alone, dataclasses.replace(alone, failed=self._lost(name)[0] - {node})):
+            if all(node in self._simulation.after(case).running[each] for each in parts):
+                why = self._fails_again(parts, case, node)
+                return (None, why) if why else (True, "")
+        found = self._simulation.after(alone)
         missing = [each for each in parts if node not in found.running[each]]
-        if not missing:
-            why = self._fails_again(parts, case, node)
-            return (None, why) if why else (True, "")
         if all(node in found.hoped[each] for each in parts):
             return None, _MAYBE_PROMOTED
         reasons = {each: why_not(self._root, each, node) for each in missing}

@@ -64,7 +64,7 @@ class PacemakerView:
 class Chance:
     """What Pacemaker's scheduler would make of a resource; None is what it could not be asked.
 
-    `could_run`: whether it would run on this node if all others failed. `next_node`: on which node
+    `could_run`: whether it would run on this node, given the chance. `next_node`: on which node
     it would run, or be promoted, if the address's holder failed, or without one the node on which
     Pacemaker has it; empty for nowhere. `why_not` says why one of them is no good news.
     """

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Phase, Snapshot
 from eip_arbiter.ports import Association
@@ -65,7 +66,7 @@ def put_in_place(
         case = Case(snapshot, address, arbiter.policy, arbiter.clock())
         place = tagged.get(address.allocation_id)
         is_judged = address.phase is Phase.SETTLED and not _is_young(case)
-        if address.allocation_id not in tagged or not is_judged or _is_paused(case):
+        if address.allocation_id not in tagged or not is_judged or readiness.holds(case):
             continue
         is_here = place and case.holder and place.interface_id == case.holder.interface_id
         why = _misplaced(case, place) if place and is_here else _missed_by_nobody(case, tagged)
@@ -79,10 +80,6 @@ def _missed_by_nobody(case: Case, tagged: Mapping[str, Association | None]) -> s
     is_told = case.address.private_ip_index is not None
     claimed = case.holder is not None and case.claims(case.holder)
     return elsewhere(case, tagged) if claimed and not is_told else None
-
-
-def _is_paused(case: Case) -> bool:
-    return case.now_ms < case.snapshot.paused_until_ms
 
 
 def _is_young(case: Case) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import HistoryEntry, Phase
@@ -67,7 +66,7 @@ def _ordered(grant: HistoryEntry, lines: Sequence[HistoryEntry]) -> list[Stage]:
 def _heard(grant: HistoryEntry, holder: str | None) -> list[Stage]:
     """The last word of the node that ran it before, and the claim of the one that got it."""
     found, former = [], list[Stage]()
-    for instance_id, report in _evidence(grant).items():
+    for instance_id, report in json.loads(grant.evidence or "{}").items():
         state = report.get("resources", {}).get(grant.resource, "unknown")
         at_ms = report.get("received_at_ms", 0) - report.get("late_ms", 0)
         name = report.get("node", instance_id)
@@ -79,8 +78,3 @@ def _heard(grant: HistoryEntry, holder: str | None) -> list[Stage]:
         elif state == "stopped":
             former.append(Stage(at_ms, f"{name} says it is stopped"))
     return [*former[:1], *found]
-
-
-def _evidence(grant: HistoryEntry) -> dict[str, Any]:
-    """The reports by instance id; none of a line that has none."""
-    return dict(json.loads(grant.evidence)) if grant.evidence else {}

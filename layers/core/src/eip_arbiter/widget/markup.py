@@ -20,23 +20,17 @@ def element(tag: str, *children: str, **attributes: str) -> Element:
         f' {name.rstrip("_").replace("_", "-")}="{html.escape(value)}"'
         for name, value in attributes.items()
     )
-    return Element(f"<{tag}{shown}>{''.join(map(escaped, children))}</{tag}>")
-
-
-def escaped(child: str) -> str:
-    """An element as it is, a text with its special characters written out."""
-    return child if isinstance(child, Element) else html.escape(child)
+    return Element(f"<{tag}{shown}>{together(*children)}</{tag}>")
 
 
 def together(*children: str) -> Element:
     """Several elements and texts, one after the other."""
-    return Element("".join(map(escaped, children)))
+    return Element("".join(c if isinstance(c, Element) else html.escape(c) for c in children))
 
 
 def prose(text: str) -> Element:
     """A sentence; what it has between backticks is something to type."""
     parts = text.split("`")
-    is_even = len(parts) % 2 == 1
-    if not is_even:
+    if text.count("`") % 2:
         return together(text)
     return together(*(element("code", part) if at % 2 else part for at, part in enumerate(parts)))
