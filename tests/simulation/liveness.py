@@ -13,6 +13,7 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.answers import SILENT_MS
 from eip_arbiter.decision.claims import LONG_WAIT_MS
 from eip_arbiter.decision.snapshot import Phase
+from eip_contract.answer import FOREIGN
 
 from simulation import truth
 
@@ -59,6 +60,7 @@ class Recovery:
         self._without: dict[tuple[str, str], float] = {}
         self._most: dict[tuple[str, str], float] = {}
         self._nameless: dict[tuple[str, str], float] = {}
+        self._freed_at: dict[str, float] = {}
         self._told: set[tuple[str, str]] = set()
         self.longest = 0.0
 
@@ -85,7 +87,7 @@ class Recovery:
             self._without.pop(key, None)
             self._most.pop(key, None)
             return
-        if self._waits_for_tags(cluster, key):
+        if self._waits_for_tags(cluster, key) or self._waits_for_a_person(cluster, resource):
             self._without[key] = watch.now
             return
         waited = watch.now - self._without.setdefault(key, watch.now)
@@ -131,6 +133,21 @@ class Recovery:
             self._nameless.pop(key, None)
             return False
         return self._watch.now - self._nameless.setdefault(key, self._watch.now) < TAGS_SECONDS
+
+    def _waits_for_a_person(self, cluster: SimulatedCluster, resource: str) -> bool:
+        """Whether a new table found the address on a server outside the cluster, a minute ago.
+
+        The arbiter must leave it there. A person reads the refusal, and takes it off that server.
+        """
+        watch, region = self._watch, self._watch.world.region
+        address = truth.address_of(watch, cluster.cluster_id, resource)
+        outside = {n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged}
+        is_refused = any(answer.reason == FOREIGN for answer in address.answers.values())
+        it = address.allocation_id
+        if is_refused and outside & address.places_beside(()) and it not in self._freed_at:
+            self._freed_at[it] = watch.now
+            watch.world.meddle(cluster, cluster.nodes[0], takes_off=True, resource=resource)
+        return watch.now - self._freed_at.get(it, NEVER) < TAGS_SECONDS
 
     def judge_moves(self) -> None:
         """Once a cluster is whole, one move of the arbiter's own accord brings an address home."""

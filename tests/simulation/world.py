@@ -415,10 +415,12 @@ class World:
 
         self.region.call(lambda: operations.operate(arbiter, payload, number), told)
 
-    def meddle(self, cluster: SimulatedCluster, node: Node, *, takes_off: bool) -> None:
+    def meddle(
+        self, cluster: SimulatedCluster, node: Node, *, takes_off: bool, resource: str = ""
+    ) -> None:
         """Somebody changes an association by hand."""
         ec2 = self.region.ec2
-        resource = self.rng.choice(node.resources)
+        resource = resource or self.rng.choice(node.resources)
         allocation_id, address = next(
             (i, a)
             for i, (c, a) in ec2.addresses.items()
