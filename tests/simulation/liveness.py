@@ -143,6 +143,7 @@ class Recovery:
         address = truth.address_of(watch, cluster.cluster_id, resource)
         outside = {n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged}
         is_refused = any(answer.reason == FOREIGN for answer in address.answers.values())
+        is_refused |= address.foreign and cluster.nodes[0].is_plain(resource)  # it gets no answer
         it = address.allocation_id
         if is_refused and outside & address.places_beside(()) and it not in self._freed_at:
             self._freed_at[it] = watch.now
