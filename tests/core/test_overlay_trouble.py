@@ -15,7 +15,6 @@ from core.local import Local, client
 from core.watch.watched import Forgetful, Heard, OnlyOne, writable
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.watch.rehearsing import calls_for
 from eip_arbiter.watch.watching import Watch
 from eip_contract.report import NodeReport
 
@@ -203,7 +202,7 @@ def test_a_dry_run_counts_each_table_and_tells_of_a_limit_as_such(
     tables = settle(routing, overlaid)
     kinds, address = routing.arbiter.floating_ips, overlaid.address
     assert isinstance(kinds, Kinds)
-    assert calls_for(address.allocation_id) == len(tables)
+    assert len(address.allocation_id.split(",")) == len(tables)
     there = overlaid.world.nodes["n2"].interface_id
     fault = aws.faults.set("throttle", service="ec2", operation="ReplaceRoute", resource=tables[1])
     assert kinds.dry_run(address.allocation_id, there, "") == "RequestLimitExceeded"

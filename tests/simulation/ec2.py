@@ -57,6 +57,9 @@ class ModelEc2:
     untagged: set[str] = field(default_factory=set)
     """Instances and allocations whose cluster's tag was taken away, or not yet given."""
 
+    terminated: set[str] = field(default_factory=set)
+    """Instances that EC2 no longer describes."""
+
     typos: dict[str, str] = field(default_factory=dict)
     """What some of those instances are tagged for instead."""
 

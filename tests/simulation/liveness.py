@@ -13,7 +13,7 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.answers import SILENT_MS
 from eip_arbiter.decision.claims import LONG_WAIT_MS
 from eip_arbiter.decision.snapshot import Phase
-from eip_contract.answer import FOREIGN
+from eip_contract.answer import FOREIGN, STRANGER
 
 from simulation import truth
 
@@ -87,6 +87,7 @@ class Recovery:
             self._without.pop(key, None)
             self._most.pop(key, None)
             return
+        self._terminate_for_a_stranger(cluster, resource)
         if self._waits_for_tags(cluster, key) or self._waits_for_a_person(cluster, resource):
             self._without[key] = watch.now
             return
@@ -149,6 +150,22 @@ class Recovery:
             self._freed_at[it] = watch.now
             watch.world.meddle(cluster, cluster.nodes[0], takes_off=True, resource=resource)
         return watch.now - self._freed_at.get(it, NEVER) < TAGS_SECONDS
+
+    def _terminate_for_a_stranger(self, cluster: SimulatedCluster, resource: str) -> None:
+        """All members died before a report could say that the survivors had met one of them.
+
+        Nothing tells these from a copy. A person reads the refusal, and terminates the dead.
+        """
+        watch = self._watch
+        address = truth.address_of(watch, cluster.cluster_id, resource)
+        dead = {node.instance_id for node in cluster.nodes if node.stays_off}
+        living = {node.instance_id for node in cluster.nodes} - dead
+        if living != {i for i, answer in address.answers.items() if answer.reason == STRANGER}:
+            return
+        met = [{i, *heard.report.peers} for i, heard in watch.heard.items()]
+        if not any(each & dead and each & living for each in met):
+            watch.world.region.ec2.terminated |= dead
+            self._freed_at.setdefault(address.allocation_id, watch.now)
 
     def judge_moves(self) -> None:
         """Once a cluster is whole, one move of the arbiter's own accord brings an address home."""

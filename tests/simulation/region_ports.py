@@ -153,7 +153,7 @@ class RegionPorts(Ports):
         region.watch.called_ec2("describe", instance_id)
         self._describe()
         found = region.ec2.instances.get(instance_id)
-        if found is None:
+        if found is None or instance_id in region.ec2.terminated:
             return None
         if instance_id in region.ec2.untagged:
             return region.ec2.typos.get(instance_id, ""), found.node
@@ -237,7 +237,7 @@ class Preflight(CountedEc2):
         return {
             instance_id: (found.cluster_id, found.node)
             for instance_id, found in ec2.instances.items()
-            if instance_id not in ec2.untagged
+            if instance_id not in ec2.untagged | ec2.terminated
         }
 
     def _asked(self) -> None:

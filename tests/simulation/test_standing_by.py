@@ -283,3 +283,14 @@ def test_a_start_waits_for_a_person_if_no_other_node_can_serve(seed: int, third_
     stage.world.meddle(stage.cluster, second, takes_off=False)
     stage.unserved(12)
     assert stage.serves(second)
+
+
+def test_half_a_group_does_not_wait_for_its_crashed_pacemaker(seed: int) -> None:
+    stage = Stage(seed, group=True)
+    (other,) = stage.others
+    stage.standby()
+    stage.until(lambda: truth.runs(other, "eip"))
+    stage.world.watch.disturb(other)
+    stage.cluster.pacemaker.crash(other.peer)
+    stage.standby(-1)
+    assert 0 < stage.unserved(40) < 30

@@ -221,6 +221,15 @@ PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
 APART = with_view(members=("n1",), lost=frozenset({"n2"}))
 
 
+def test_a_blocked_copy_beside_the_holder_is_cleared_whatever_the_refusal() -> None:
+    refused = status(PEER, answers={ME: Answer("ec2", 1, 9)})
+    banned = starting(words={"eip": Word("stopped", 90.0, claim=(1, 9))}, status=refused)
+    for role in ("failed", "stopped"):
+        view = with_view(roles={"eip": role}, running_on={"eip": frozenset({"n2"})})
+        is_cleared = may_start_again(dataclasses.replace(banned, pacemaker=view), "eip")
+        assert is_cleared == (role == "failed")
+
+
 def test_a_refused_start_is_forgotten_only_when_the_arbiter_says_so() -> None:
     banned = starting(words={"eip": Word("stopped", 90.0, claim=(1, 9))})
     free = dataclasses.replace(banned, status=status(PEER, answers={ME: Answer("free", 1, 9)}))

@@ -14,7 +14,7 @@ from eip_contract.report import MAX_NODES
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.unheard import sighting
-from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers
+from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers, resource_state
 from eip_agent.observe.controller import Controller
 from eip_agent.observe.corosync import CommandLinks, LibraryLinks, NoReadingError
 from eip_agent.observe.looking import Looking
@@ -31,13 +31,13 @@ if TYPE_CHECKING:
     from eip_agent.observe.metadata import Keyring, MetadataService
     from eip_agent.settings import Settings
 
-_STARTING_SECONDS, _TROUBLED_SECONDS = 0.5, 2.0
+_STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
 _STATUS_STARTING_SECONDS, _FRESH_GRANT_SECONDS = 0.1, 30.0
 _STANDING_SECONDS, _STANDING_LOOKS = 30.0, 3
 """For so long, but at least for so many looks of a calm node, what was read last stands for looks
 that bring nothing: a look that fails is the absence of a reading, and no word of Pacemaker's."""
 
-_UNREADABLE = ("offline", "unknown")
+_UNREADABLE, _NOT_RUNNING = ("offline", "unknown"), ("stopped", "unknown")
 
 
 class Watchers:
@@ -128,7 +128,10 @@ class Watchers:
         if self._first_look_at is None:
             self._first_look_at = now
         since = max(before.pacemaker_at, self._first_look_at)
-        return now - since < self._stands_seconds
+        # Half of a group serves nobody, and a Pacemaker that has crashed will not start the rest.
+        parts = {(top, resource_state(before, name)) for name, top in before.pacemaker.tops.items()}
+        is_half = any((top, "started") in parts for top, state in parts if state in _NOT_RUNNING)
+        return now - since < (_HALF_SECONDS if is_half else self._stands_seconds)
 
     @staticmethod
     def _facts(before: Sight, seen: PacemakerView, began: float) -> dict[str, Any]:

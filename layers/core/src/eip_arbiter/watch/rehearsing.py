@@ -33,7 +33,7 @@ class Rehearsals:
         """
         known = (before.refusals, before.asked_ms) if before else ({}, 0)
         fit = [node for node in readiness.standbys(case) if not readiness.unfit(case, node)]
-        calls = calls_for(case.address.allocation_id)
+        calls = len(case.address.allocation_id.split(","))  # an Elastic IP, or each route table
         if not fit or self.left < len(fit) * calls:
             return known
         address, asked = case.address, {node.instance_id for node in fit}
@@ -51,8 +51,3 @@ class Rehearsals:
             if refusal:
                 found[node.instance_id] = f"EC2 would not move it to {node.name}: {refusal}"
         return found, case.now_ms
-
-
-def calls_for(allocation_id: str) -> int:
-    """A dry run takes one call for each thing that the id lists: an Elastic IP, or route tables."""
-    return len(allocation_id.split(","))
