@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.answers import SILENT_MS
-from eip_arbiter.decision.claims import LONG_WAIT_MS
+from eip_arbiter.decision.claims import FIRST_WORD_MS, LONG_WAIT_MS
 from eip_arbiter.decision.snapshot import Phase
 from eip_contract.answer import FOREIGN, STRANGER
 
@@ -106,9 +106,11 @@ class Recovery:
     def _allowed(self, cluster: SimulatedCluster, resource: str) -> float:
         """For how long a resource may be without service, or its cluster busy with it."""
         watch = self._watch
-        order = truth.address_of(watch, cluster.cluster_id, resource).order
+        address = truth.address_of(watch, cluster.cluster_id, resource)
+        dead = {node.interface_id for node in cluster.nodes if node.stays_off}
         reasons = (
-            (order and truth.is_served(watch, cluster, resource), ORDER_SECONDS),
+            (not address.term and dead & address.places_beside(()), FIRST_WORD_MS / 1000),
+            (address.order and truth.is_served(watch, cluster, resource), ORDER_SECONDS),
             (resource in truth.watched_alone(watch, cluster), SHOWN_SECONDS),
             (truth.is_leased(watch, cluster, resource), LEASE_SECONDS),
             (any(map(self._is_behind_its_counter, cluster.nodes)), COUNTER_SECONDS),
