@@ -162,9 +162,6 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
             scene.follow(lab.holder())  # a constraint may have moved the service
             meant = dataclasses.replace(lab, parts=_parts(lab, plan, scene.holder))
             promise = ask(meant, scene.holder, scene.up)
-            if lab.aws.invoke("Watch", {}).result["not_ready"] != promise.not_ready:
-                # On a busy machine a node's report of the twists came between two questions.
-                promise = ask(meant, scene.holder, scene.up)
             came = _fail(meant, plan, scene, promise)
         wait_whole(lab)
     except (ClusterError, subprocess.SubprocessError, OSError, RuntimeError) as error:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -97,12 +95,6 @@ class Files:
             needed(tool, there=shutil.which(tool) is not None)
         (self.folder / "cib").write_text(text)
         (self.folder / "quorum").write_text(quorum)
-        shown = subprocess.run(
-            ["crm_mon", "-1", "--output-as=xml"],
-            env={**os.environ, "CIB_file": str(self.folder / "cib")},
-            stdout=subprocess.PIPE,
-            check=True,
-        ).stdout.decode()
         if hidden:
             (self.folder / "cib").write_text(text.replace(hidden, ""))
         for target in ("n1", "n2", "n3"):
@@ -112,7 +104,7 @@ class Files:
                 path.write_text(listed(fencer if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
-        return answers(Cib.live(settings, str(self.scratch)), shown, holders)[resource]
+        return answers(Cib.live(settings, str(self.scratch)), holders)[resource]
 
 
 NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"

@@ -52,7 +52,7 @@ class Asked:
         text = f'<cib num_updates="{self.updates}" epoch="3" have-quorum="1">{self.cib}</cib>'
         return Ended("cibadmin", 0, text)
 
-    def _ask(self, cib: Cib, _text: str, holders: dict[str, str]) -> dict[str, Chance]:
+    def _ask(self, cib: Cib, holders: dict[str, str]) -> dict[str, Chance]:
         self.holders = holders
         assert Path(cib.path).parent.stat().st_mode & 0o777 == 0o700
         self.at.append(self.now)

@@ -181,7 +181,7 @@ class Operations:
                 self._say("The resource agent says that it runs here", resource=resource)
                 self._board.set_word(resource, Word("started", time.monotonic()))
             s = self._board.sight()
-        verdict = Verdict("lost", lost) if lost else self._judge(s, resource)
+        verdict = self._judge(s, resource)
         if verdict.outcome == "lost" and not lost:
             # The last read may be older than a grant to this node: nothing is lost by it alone.
             verdict = self._judge_anew(resource)
@@ -200,8 +200,9 @@ class Operations:
         return {**dataclasses.asdict(verdict), "metadata_lag_seconds": lag_seconds}
 
     def _judge(self, s: Sight, resource: str) -> Verdict:
-        lag = self._settings.metadata_lag_seconds
-        return monitor_verdict(s, resource, lag)
+        # A monitor that Pacemaker has ended may have found the loss while this one waited.
+        lost, lag = s.words[resource].lost, self._settings.metadata_lag_seconds
+        return Verdict("lost", lost) if lost else monitor_verdict(s, resource, lag)
 
     def _judge_anew(self, resource: str) -> Verdict:
         """The verdict once the table was read again; what it said before does not count here.

@@ -24,7 +24,7 @@ TRUE = ("true", "yes", "on", "1", "y")
 def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
     """What Pacemaker's scheduler says of the watched resources; unknown where it does not."""
     try:
-        return answers(cib, cib.crm_mon, holders)
+        return answers(cib, holders)
     except (NoAnswerError, OSError) as error:
         return unanswered(cib.settings.resources, str(error))
 

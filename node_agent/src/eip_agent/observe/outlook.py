@@ -129,7 +129,7 @@ class Outlook:
             cib = Cib.live(settings, self._folder)
             self._board.know(corosync_cluster=_name_of(cib.root))
             text = ET.tostring(cib.root, "unicode")
-            chances = answers(cib, self._text, self._holders)
+            chances = answers(cib, self._holders)
         except (NoAnswerError, OSError) as error:
             self._asking.failed("no answer", str(error))
             chances = unanswered(self._settings.resources, str(error))

@@ -37,14 +37,13 @@ _NO_SUCH, _USAGE = 105, 64
 """`crm_resource`'s exit status for a resource that there is not, and for options that are new."""
 
 
-def answers(cib: Cib, crm_mon: str, holders: Mapping[str, str]) -> dict[str, Chance]:
+def answers(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
     """What the scheduler would make of each watched resource; raises what `Cib` does.
 
-    `crm_mon` is that command's output, and tells where resources run now. `holders` has by resource
-    the node that holds its address, where that is known.
+    `holders` has by resource the node that holds its address, where that is known.
     """
     check_whole(cib.root)
-    question = _Question(cib, crm_mon, holders)
+    question = _Question(cib, holders)
     return {name: question.chance(name) for name in cib.settings.resources}
 
 
@@ -56,10 +55,10 @@ def unanswered(resources: Iterable[str], why: str) -> dict[str, Chance]:
 class _Question:
     """One copy of the CIB, and what it comes to in each case that is asked for."""
 
-    def __init__(self, cib: Cib, crm_mon: str, holders: Mapping[str, str]) -> None:
+    def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
         self._cib, self._holders, settings = cib, holders, cib.settings
-        self._root = parsed(crm_mon, "crm_mon")
-        self._view = parse_crm_mon(crm_mon, settings.node_name, settings.resources)
+        self._root = cib.shown
+        self._view = parse_crm_mon(cib.crm_mon, settings.node_name, settings.resources)
         if self._view.state in ("offline", "unknown"):
             raise NoAnswerError(f"crm_mon does not say how {settings.node_name} is")
         # What starts and stops with a resource has to run as well.
