@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -146,6 +147,25 @@ def test_a_loss_that_no_resource_agent_lived_to_act_on_is_told_again(
     node.region.grant(ME)
     assert node.act("start").returncode == 0
     assert node.act("monitor").returncode == 0
+
+
+def test_monitors_at_the_same_time_all_report_a_loss(node: FakeNode) -> None:
+    """Pacemaker may have ended the one that finds it, and listens to its own probe."""
+    started(node)
+    node.region.grants = False
+    node.region.grant(PEER)
+    wait_until(lambda: "holder=n2" in node.log(), "the loss is read")
+    question = b'{"resource":"eip","op":"monitor"}\n'
+    outcomes: set[str] = set()
+
+    def one_finds_it() -> bool:
+        outcomes.clear()
+        with ThreadPoolExecutor(3) as pool:
+            outcomes.update(pool.map(lambda _: ask(node, question)["outcome"], range(3)))
+        return "lost" in outcomes
+
+    wait_until(one_finds_it, "the loss is told")
+    assert outcomes == {"lost"}
 
 
 def test_a_loss_that_nobody_acted_on_is_over_when_the_address_is_back(node: FakeNode) -> None:

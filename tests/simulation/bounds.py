@@ -131,7 +131,7 @@ class Sayings:
         if node.peer.pending:
             return False  # It joins: until then its Pacemaker does not show what others run.
         there = self._watch.node(holder or "")
-        if there.peer.unprobed:
+        if there.peer.unprobed or node.peer.unprobed:
             return False  # Its Pacemaker has just started, and does not show yet what runs there.
         lost = [suspect.node_name for suspect in report.suspects]
         seen = there.name in report.pacemaker.members and there.name not in lost
