@@ -114,7 +114,9 @@ def results(seeds: range, jobs: int, make: Make) -> Iterator[Result]:
     if jobs <= 1:
         yield from map(play, seeds)
         return
-    with multiprocessing.Pool(jobs, _collect_seldom, maxtasksperchild=25) as pool:
+    with multiprocessing.get_context("fork").Pool(
+        jobs, _collect_seldom, maxtasksperchild=25
+    ) as pool:
         yield from pool.imap_unordered(play, seeds, CHUNK)
 
 

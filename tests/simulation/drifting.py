@@ -46,7 +46,7 @@ def _play(job: tuple[int, float, int, float]) -> tuple[Result, int, int]:
 
 def tell(runs: int, first: int, jobs: int) -> int:
     """Plays all of it on the same seeds, and tells the figures."""
-    with multiprocessing.Pool(jobs, maxtasksperchild=50) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=50) as pool:
         for late, lag, drift in itertools.product((LATE_CALLS, 0.0), LAGS_SECONDS, DRIFT_SECONDS):
             work = [(seed, late, drift, lag) for seed in range(first, first + runs)]
             played = pool.map(_play, work, 4)

@@ -106,7 +106,9 @@ def hunt(seeds: int, first: int, jobs: int, only: str) -> int:
     """Runs every mutant on at most so many seeds and tells which of them caught it."""
     work = [(m.name, first, seeds) for m in MUTANTS if only in m.name]
     missed, known = [], caught_by()
-    with multiprocessing.Pool(jobs, gc.set_threshold, (200_000,), maxtasksperchild=1) as pool:
+    with multiprocessing.get_context("fork").Pool(
+        jobs, gc.set_threshold, (200_000,), maxtasksperchild=1
+    ) as pool:
         for name, tried, hits in pool.imap_unordered(chase, work):
             by = ", ".join(sorted({problem for found in hits.values() for problem in found}))
             which = ", ".join(map(str, hits)) or "none"

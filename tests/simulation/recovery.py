@@ -41,7 +41,7 @@ def measure(job: tuple[int, str]) -> tuple[str, int, float]:
 def tell(runs: int, first: int, jobs: int) -> int:
     """Runs a quarter of them for each trouble; tells median and worst, and 1 if any is too long."""
     work = [(first + number, OUTAGES[number % len(OUTAGES)]) for number in range(runs)]
-    with multiprocessing.Pool(jobs) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs) as pool:
         found = list(pool.imap_unordered(measure, work))
     for kind in OUTAGES:
         ours = sorted((seconds, seed) for known, seed, seconds in found if known == kind)

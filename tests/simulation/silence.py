@@ -150,7 +150,7 @@ def _play(job: tuple[str, str, int]) -> Result:
 def tell(runs: int, first: int, jobs: int) -> int:
     """Plays every variant on the same seeds, and tells its figures."""
     seeds = range(first, first + runs)
-    with multiprocessing.Pool(jobs, maxtasksperchild=50) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=50) as pool:
         for what, variant in itertools.product(SHOWN, VARIANTS):
             work = [(variant, what, seed) for seed in seeds]
             results = list(pool.imap_unordered(_play, work, 8))
