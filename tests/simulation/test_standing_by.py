@@ -165,7 +165,7 @@ def test_a_copy_without_its_address_makes_way_for_a_node_that_comes_back(seed: i
     stage.unserved(20)
     assert truth.runs(stage.others[0], "eip")
     stage.standby(-1)
-    assert stage.unserved(40) <= 15
+    assert stage.unserved(40) <= 10
 
 
 def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:

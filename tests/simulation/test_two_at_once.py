@@ -178,3 +178,26 @@ def test_a_start_that_a_pause_refused_is_tried_again_after_it(seed: int) -> None
     assert stage.others[0].owes("eip")
     stage.world.operator_resume(stage.cluster)
     assert stage.unserved(30) <= 10
+
+
+def test_a_pause_between_the_grants_of_a_group_lets_it_arrive(seed: int) -> None:
+    stage = Stage(seed, group=True)
+    stage.cluster.pacemaker.stop(stage.active.peer)
+    stage.until_granted()
+    stage.world.operator_pause(stage.cluster)
+    assert stage.unserved(30) <= 10
+    assert stage.serves(stage.others[0])
+
+
+def test_the_refused_node_takes_over_when_a_lone_address_fails_for_good(seed: int) -> None:
+    stage = split(Stage(seed))
+    fail(stage, "eip")
+    assert 0 < stage.unserved(30) <= 15
+
+
+def test_a_holder_that_lost_its_tag_long_ago_is_replaced(seed: int) -> None:
+    stage = Stage(seed)
+    stage.ec2.untagged.add(stage.active.instance_id)
+    assert stage.unserved(300) == 0
+    kill(stage, stage.active)
+    assert 0 < stage.unserved(30) <= 10
