@@ -108,7 +108,9 @@ class _Asker:
             return reasons.DENIED
         is_slow = address.throttled or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
         waits = self.state.claim is not None and not self._is_banned
-        return reasons.EARLY if waits and is_slow and address.serve_without else None
+        has_stayed = is_shown and address.interface_id == self.node.interface_id
+        may_start = address.serve_without or has_stayed
+        return reasons.EARLY if waits and is_slow and may_start else None
 
     def _barred(self) -> str | None:
         """What keeps the address from this node, whatever the holder does."""
