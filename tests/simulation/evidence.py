@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision.snapshot import Address
 
 from simulation.clock import EPOCH_SECONDS
-from simulation.truth import claims
+from simulation.truth import claims, is_half
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
@@ -51,7 +51,7 @@ def i3_claim_is_not_from_before(watch: Watch, old: Address, after: Address) -> s
 def gave_up_in_truth(watch: Watch, old: Address, after: Address) -> str | None:
     """A holder gave up only if its copy did not run unharmed when it said so."""
     heard = watch.heard.get(old.holder or "")
-    if after.rule != "R061" or heard is None:
+    if after.rule != "R061" or heard is None or is_half(watch.node(heard.report.instance_id)):
         return None
     report = heard.report
     key = (report.instance_id, report.incarnation, report.seq)

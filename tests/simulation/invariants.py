@@ -17,6 +17,7 @@ from simulation.truth import (
     address_of,
     by_allocation,
     claims,
+    is_half,
     is_sent,
     only_claimant_has_quorum,
     runs,
@@ -180,7 +181,8 @@ def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | N
         return None
     holder = watch.node(old.holder or "")
     watch.world.result.counts["moves off a node that ran it"] += runs(holder, old.resource)
-    if not runs(holder, old.resource) or only_claimant_has_quorum(watch, old, after):
+    serves = runs(holder, old.resource) and not is_half(holder)
+    if not serves or only_claimant_has_quorum(watch, old, after):
         return None
     if holder.instance_id in watch.told_going or holder.cluster.configuration.red[holder.name] > 0:
         return None

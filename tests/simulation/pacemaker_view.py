@@ -50,6 +50,8 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
     online = [cluster.peers[name] for name in side.members]
     said = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.lives}
     banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
+    missing = [name for name in cluster.configuration.group if roles[name] != "started"]
+    is_broken = any(roles[name] == "stopped" and name in failed_here for name in missing)
     return PacemakerView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         dc=side.dc,
@@ -69,6 +71,8 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         roles=roles,
         running_on=running_on,
         tops=tops,
+        unfinished=frozenset([GROUP] if missing else []),
+        broken=frozenset([GROUP] if is_broken else []),
         banned_here={tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned},
         failed_here=frozenset(failed_here),
         failing=RED if cluster.configuration.red[peer.name] > 0 else (),

@@ -211,3 +211,10 @@ def test_a_service_that_waits_for_its_address_starts_where_the_address_still_is(
     stage.unserved(20)
     stage.standby(-1)
     assert stage.unserved(60) <= 15
+
+
+def test_the_refused_node_takes_over_when_the_second_address_fails_for_good(seed: int) -> None:
+    stage = split(Stage(seed, group=True))
+    fail(stage, "vip")
+    assert 0 < stage.unserved(40) <= 15
+    assert stage.serves(stage.others[0])

@@ -34,6 +34,12 @@ def claims(report: NodeReport, resource: str) -> bool:
     return state.state in ("started", "starting") and report.pacemaker.state != "offline"
 
 
+def is_half(node: Node) -> bool:
+    """Whether a member of this node's group has failed there and does not run."""
+    failures, group = node.peer.side.cib.failures, node.cluster.configuration.group
+    return any((each, node.name) in failures and not runs(node, each) for each in group)
+
+
 def runs(node: Node, resource: str) -> bool:
     """Whether this node really runs the resource."""
     here = node.peer.resources[resource]

@@ -189,7 +189,7 @@ def _with_resources(
     broken = frozenset(
         top.get("id", "")
         for top in root.iterfind("resources/group")
-        for member in view.failed_here.intersection(map(base_name, top)).difference(roles)
+        for member in view.failed_here.intersection(map(base_name, top))
         if state_on(node_name, ways_in(top, member), root) == "stopped"
     )
     promotable = root.iterfind("resources/clone[@multi_state='true']")
