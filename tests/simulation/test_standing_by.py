@@ -236,24 +236,21 @@ def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(s
     assert (stage.unserved(30), stage.serves(other)) == (0, True)
 
 
-@pytest.mark.parametrize("why", ["no way to AWS", "wrong tag"])
-def test_the_third_node_serves_when_nobody_hears_the_second(seed: int, why: str) -> None:
+def test_the_third_node_serves_when_nobody_hears_the_second(seed: int) -> None:
     stage = Stage(seed, 3)
     second, third = stage.others
-    if why == "wrong tag":
-        stage.ec2.untagged.add(second.instance_id)
-        stage.ec2.typos[second.instance_id] = "typo"
-    else:
-        second.cuts_from_aws += 1
+    second.cuts_from_aws += 1
     stage.unserved(70)
     stage.active.cut_power()
     assert 10 < stage.unserved(40) < 30
     assert stage.serves(third)
 
 
-def test_a_holder_without_its_tag_wins_a_split_brain(seed: int) -> None:
+@pytest.mark.parametrize("tag", ["", "typo"])
+def test_a_holder_without_its_tag_wins_a_split_brain(seed: int, tag: str) -> None:
     stage = Stage(seed)
     stage.ec2.untagged.add(stage.active.instance_id)
+    stage.ec2.typos[stage.active.instance_id] = tag
     term = stage.term
     stage.unserved(130)
     stage.active.restart_agent(cleanly=True)

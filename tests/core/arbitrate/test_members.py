@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
+from core.watch.watched import Watched
 from eip_arbiter.arbitrate import announcing
 from eip_arbiter.fleet import checks
 from eip_contract.answer import STRANGER
@@ -114,6 +115,37 @@ def test_members_that_lose_their_tags_do_not_open_the_cluster(
     local.arbiter.registry.agree_nodes(cluster.snapshot, {})
     n3_claims(cluster, local, 14)
     assert cluster.world.holder() == "n1"
+
+
+def tag_for_another_cluster(cluster: Cluster, local: Local) -> None:
+    both = [cluster.instance("n1"), cluster.instance("n2")]
+    local.ec2.create_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster", "Value": "other"}])
+
+
+def test_a_wrong_tag_takes_no_address_from_a_member_that_reports(
+    cluster: Cluster, local: Local
+) -> None:
+    tag_for_another_cluster(cluster, local)
+    Watched(local, cluster).look(1)
+    n3_claims(cluster, local, 2, peers=(cluster.instance("n1"),))
+    assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
+
+
+def test_members_that_have_gone_to_another_cluster_keep_no_new_node_out(
+    cluster: Cluster, local: Local
+) -> None:
+    tag_for_another_cluster(cluster, local)
+    Watched(local, cluster).look(120)
+    assert not cluster.snapshot.membership.members
+    n3_claims(cluster, local, 1)
+    assert cluster.world.holder() == "n3"
+
+
+def test_a_node_that_has_yet_to_learn_whom_it_has_joined_is_not_told_as_a_stranger(
+    cluster: Cluster, local: Local
+) -> None:
+    local.hear(cluster.stands_by("n3", corosync_cluster="web"))
+    assert not cluster.snapshot.membership.strangers
 
 
 def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) -> None:

@@ -57,15 +57,12 @@ class TestANode:
         assert instance not in watched.cluster.snapshot.nodes
         assert f"n2 ({instance}) is tagged eip-arbiter:cluster=another" in str(watched.local.told)
 
-    def test_that_lost_its_tag_lets_go_of_the_address_to_who_claims_it(
-        self, ec2: Any, watched: Watched
-    ) -> None:
+    def test_that_lost_its_tag_keeps_the_address(self, ec2: Any, watched: Watched) -> None:
         watched.local.hear(watched.cluster.claims("n2"))
         assert watched.cluster.holder == "n1"
         untag(ec2, watched.cluster.instance("n1"))
         watched.look(1)
-        assert (watched.cluster.holder, watched.cluster.world.holder()) == ("n2", "n2")
-        assert watched.cluster.address.rule == "R050"
+        assert (watched.cluster.holder, watched.cluster.world.holder()) == ("n1", "n1")
 
     def test_that_a_list_by_tag_leaves_out_is_asked_about_by_its_id(
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch

@@ -179,11 +179,11 @@ class Registry:
             if found is None:
                 continue
             now = replace(_for_cluster(found[1], addresses), registered_for=node.registered_for)
-            if not found[0] and members.needs_no_tag(snapshot, node.instance_id):
+            if found[0] != snapshot.cluster_id:
+                if not members.needs_no_tag(snapshot, node, found[0], self.clock()):
+                    gone[node.instance_id] = found[0]
+                    continue
                 now = replace(now, wrong_tags=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
-            elif found[0] != snapshot.cluster_id:
-                gone[node.instance_id] = found[0]
-                continue
             if now != replace(node, report=None, alarm_since_ms=None, ec2=None):
                 self.store.register(snapshot.cluster_id, now, ())
                 changed = True
@@ -203,8 +203,8 @@ class Registry:
     def _leave(self, cluster_id: str, instance_id: str, belongs_to: str) -> None:
         """Takes a node out of a cluster, if it is still registered there."""
         snapshot = self.store.read(cluster_id)
-        stays = snapshot and not belongs_to and members.needs_no_tag(snapshot, instance_id)
-        if snapshot and instance_id in snapshot.nodes and not stays:
+        node = snapshot.nodes.get(instance_id) if snapshot else None
+        if snapshot and node and not members.needs_no_tag(snapshot, node, belongs_to, self.clock()):
             self._take_out(snapshot, {instance_id: belongs_to})
 
     def _take_out(self, snapshot: Snapshot, gone: Mapping[str, str]) -> Snapshot:
@@ -243,7 +243,7 @@ class Registry:
             self.store.append_history(entry)
         if lines:
             self.store.drop_waiting(snapshot.cluster_id, [lines[0].version])
-        return outcome.snapshot
+        return self.admit(outcome.snapshot, members.without(outcome.snapshot, gone))
 
     def _line(self, snapshot: Snapshot, address: Address, sentence: str) -> HistoryEntry:
         """A line of history about an address that tags changed, not a decision."""

@@ -14,7 +14,7 @@ from eip_contract.report import NodeReport
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import Phase, Snapshot
+from eip_arbiter.decision.snapshot import Node, Phase, Snapshot
 
 
 def after(snapshot: Snapshot, report: NodeReport) -> Membership:
@@ -35,7 +35,9 @@ def after(snapshot: Snapshot, report: NodeReport) -> Membership:
     if holders.isdisjoint(known.members) and _serves(snapshot, node):
         # An operator has made a copy the original. The old nodes must not take the address back.
         return _admitted(Membership(), holders | peers)
-    if report.corosync_cluster and node not in (*holders, *known.strangers):
+    # A node that has just joined sees the others before it learns which instances they are.
+    is_sure = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
+    if is_sure and report.corosync_cluster and node not in (*holders, *known.strangers):
         known = replace(known, strangers={**known.strangers, node: report.corosync_cluster})
     return known
 
@@ -51,10 +53,15 @@ def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
     return Membership(members, joining, {i: c for i, c in known.strangers.items() if i in living})
 
 
-def needs_no_tag(snapshot: Snapshot, instance_id: str) -> bool:
-    """Whether it stays without its tag: a tool that resets tags must not end the failover."""
-    holders = (address.holder for address in snapshot.addresses.values())
-    return instance_id in (*snapshot.membership.members, *holders)
+def needs_no_tag(snapshot: Snapshot, node: Node, tagged_for: str, now_ms: int) -> bool:
+    """Whether it stays without its tag: whoever changes tags must not end the failover.
+
+    A member with the tag of another cluster stays for as long as it reports to this one.
+    """
+    is_member = node.instance_id in snapshot.membership.members
+    if tagged_for:
+        return is_member and claims.is_fresh(node, now_ms)
+    return is_member or any(a.holder == node.instance_id for a in snapshot.addresses.values())
 
 
 def warning(snapshot: Snapshot, stranger: str) -> str:
