@@ -421,6 +421,7 @@ Resources:
         - {Key: Name, Value: !Ref ClusterId}
         - {Key: "eip-arbiter:cluster", Value: !Ref ClusterId}
         - {Key: "eip-arbiter:resource", Value: eip}
+        - {Key: "eip-arbiter:stack", Value: !Ref ArbiterStack}
 
   EndpointGroup:
     Type: AWS::EC2::SecurityGroup

@@ -264,6 +264,7 @@ def test_terraform_deploys_it_and_connects_a_cluster(aws: Emulator, tmp_path: Pa
     assert tags == {
         *((what, "eip-arbiter:cluster", "web") for what in [*ids, address]),
         (address, "eip-arbiter:resource", "eip"),
+        (address, "eip-arbiter:stack", "eip-arbiter"),
     }
     (attached,) = iam.list_attached_role_policies(RoleName="my-node-role")["AttachedPolicies"]
     assert attached["PolicyArn"] == aws.outputs("eip-arbiter")["NodePolicyArn"]

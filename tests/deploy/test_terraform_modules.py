@@ -129,9 +129,9 @@ def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Ter
     made = r'\+ key +=\s"(.+)"\n.*\+ resource_id = "(rtb-.+)"\n.*\+ value +=\s"(.+)"'
     tagged = re.findall(made, planned)
     assert sorted(tagged) == [
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-1", "web resource=vip serve-without=no"),
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-2", "web resource=vip serve-without=no"),
-        ("eip-arbiter:route:10.99.0.11/32", "rtb-1", "web resource=db"),
+        ("eip-arbiter:route:10.99.0.10/32", "rtb-1", "web resource=vip stack=bus serve-without=no"),
+        ("eip-arbiter:route:10.99.0.10/32", "rtb-2", "web resource=vip stack=bus serve-without=no"),
+        ("eip-arbiter:route:10.99.0.11/32", "rtb-1", "web resource=db stack=bus"),
         ("eip-arbiter:routes", "rtb-1", "yes"),
         ("eip-arbiter:routes", "rtb-2", "yes"),
     ]

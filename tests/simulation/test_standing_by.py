@@ -178,6 +178,16 @@ def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:
     assert (truth.runs(runs, "eip"), stage.term) == (True, term)
 
 
+def test_of_two_nodes_that_ec2_refuses_the_one_that_is_mended_serves(seed: int) -> None:
+    stage = Stage(seed, 3)
+    stage.ec2.refused.update(node.interface_id for node in stage.others)
+    stage.active.cut_power()
+    stage.unserved(40)
+    (idle,) = [node for node in stage.others if not truth.runs(node, "eip")]
+    stage.ec2.refused[idle.interface_id] -= 1
+    assert stage.unserved(100) <= 80  # the per-minute check finds it
+
+
 def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> None:
     stage = Stage(seed, 3, overlay=Overlay((0,), 4, True))
     routes, term = stage.world.region.routes, stage.term

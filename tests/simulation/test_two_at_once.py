@@ -155,7 +155,7 @@ def test_a_group_passes_over_a_node_without_room_for_its_second_address(seed: in
     short.restart_agent(cleanly=True)
     stage.unserved(30)
     kill(stage, stage.active)
-    assert stage.unserved(40) <= 21  # the private address has 12 s to appear
+    assert stage.unserved(40) <= 15
     assert stage.serves(stage.others[1])
 
 

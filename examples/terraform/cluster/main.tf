@@ -26,7 +26,8 @@ locals {
       id = address.allocation_id
       tags = merge(
         local.cluster,
-        { "eip-arbiter:resource" = resource },
+        # The bus has the name of its stack.
+        { "eip-arbiter:resource" = resource, "eip-arbiter:stack" = var.arbiter.bus_name },
         { for option, value in address.options : "eip-arbiter:${option}" => value },
       )
     } },
@@ -35,7 +36,7 @@ locals {
         id = id
         tags = {
           "eip-arbiter:route:${address.destination}" = join(" ", concat(
-            [var.cluster_id, "resource=${resource}"],
+            [var.cluster_id, "resource=${resource}", "stack=${var.arbiter.bus_name}"],
             [for option, value in address.options : "${option}=${value}"],
           ))
         }

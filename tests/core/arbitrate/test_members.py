@@ -117,6 +117,23 @@ def test_members_that_lose_their_tags_do_not_open_the_cluster(
     assert cluster.world.holder() == "n1"
 
 
+def test_its_own_word_gets_a_node_nothing_while_a_standby_knows_nothing_of_it(
+    cluster: Cluster, local: Local
+) -> None:
+    local.hear(cluster.stands_by("n2"))
+    local.hear(cluster.stands_by("n1"))
+    n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
+    assert "which no member confirms" in str(cluster.operate("doctor"))
+    local.hear(cluster.claims("n2", lost=()))
+    assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
+
+
+def test_a_member_that_is_renamed_takes_over(cluster: Cluster, local: Local) -> None:
+    local.hear(cluster.stands_by("n1"))
+    local.hear(replace(cluster.claims("n2", lost=()), node_name="web-2"))
+    assert cluster.world.holder() == "n2"
+
+
 def tag_for_another_cluster(cluster: Cluster, local: Local) -> None:
     both = [cluster.instance("n1"), cluster.instance("n2")]
     local.ec2.create_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster", "Value": "other"}])

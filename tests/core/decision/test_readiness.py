@@ -170,11 +170,16 @@ def test_what_pacemaker_would_not_do_or_nobody_knows_is_no_green(
 
 
 def test_pacemakers_choice_must_be_a_node_that_the_address_could_go_to() -> None:
-    third = replace(node(3, last_report(3)), nofailover=True)
-    assert said(holding(), standing_by(next_node="n3"), third) == (
-        "n2's Pacemaker would start eip on n3 if n1 failed, but n3 is tagged nofailover; "
-        "n3's Pacemaker would start eip on n3 if n1 failed, but n3 is tagged nofailover"
+    third = node(3, last_report(3))
+    assert said(holding(), standing_by(next_node="n3"), going("stopping", third)) == (
+        "n2's Pacemaker would start eip on n3 if n1 failed, but n3 is stopping, says EC2; "
+        "n3's Pacemaker would start eip on n3 if n1 failed, but n3 is stopping, says EC2"
     )
+
+
+def test_pacemaker_goes_on_to_the_next_node_where_the_arbiter_refuses_its_choice() -> None:
+    third = replace(node(3, last_report(3)), nofailover=True)
+    assert said(holding(), standing_by(next_node="n3"), third) == ""
 
 
 def test_a_node_that_claims_needs_no_other_word_that_it_could_run() -> None:

@@ -98,12 +98,13 @@ def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
     heard(cluster, local, next_node="n3")
     local.hear(cluster.stands_by("n3"))
+    assert plan(inspection, cluster)["to"] == "n2", "Pacemaker tries it next"
+    heard(cluster, local, next_node="n3", could_run=False)
     address = plan(inspection, cluster)
     assert address["to"] is None
     assert address["sentence"].startswith("if n1 fails now, nobody would serve with ")
     assert address["sentence"].endswith("; Pacemaker starts eip on n3")
-    astray = "n2's Pacemaker would start eip on n3 if n1 failed, but n3 is tagged nofailover"
-    assert astray in address["why_not"]
+    assert "n3 is tagged nofailover" in address["why_not"]
 
 
 def test_a_plan_tells_that_the_nodes_differ(

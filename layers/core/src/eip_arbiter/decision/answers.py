@@ -28,8 +28,8 @@ SLOW_MOVE_MS = 4_000
 """EC2 moves an address within a second or so. Whoever waits longer waits for an outage to end."""
 MEETING_MS = 3_000
 """A node that has just joined may start before its agent has seen whom it has met."""
-LOOKUP_MS = 12_000
-"""A private address may float in right before the claim. By then EC2 was asked about it twice."""
+LOOKUP_MS = 7_000
+"""A private address may float in right before the claim. EC2 is asked then, and 5 s later."""
 TRY_AGAIN_MS, TRY_AGAIN_SERVED_MS = 20_000, 300_000
 """Only another start shows whether EC2 still refuses a node. While another node serves there is no
 hurry, and a Pacemaker that prefers the refused node would stop the service for each try."""

@@ -109,6 +109,8 @@ class Case:
         """Why the address never goes to this node by itself, or None."""
         if node.instance_id not in self.snapshot.own:
             return "has never met a member of the cluster"
+        if self._is_joining(node) and any(map(self._could_vouch, self.snapshot.own.values())):
+            return "says that it has met a member, which no member confirms"
         lacks = node.lacks(self.address.private_ip_index)
         in_use = claims.in_use(self.snapshot, self.address, self.now_ms)
         return "is tagged nofailover" if node.nofailover else lacks or in_use
@@ -259,6 +261,11 @@ class Case:
 
     def _is_joining(self, node: Node) -> bool:
         return node.instance_id in self.snapshot.membership.joining
+
+    def _could_vouch(self, node: Node) -> bool:
+        """Whether this is a standby that would have met a real newcomer, or serves instead."""
+        is_standby = node is not self.holder and not self._is_joining(node)
+        return is_standby and not self.out_of_service(node) and not self.lacks_real_quorum(node)
 
     def _both_see_the_cut(self, claimant: Node) -> bool:
         mine, theirs = claimant.report, self.holder.report if self.holder else None

@@ -69,9 +69,9 @@ def warning(snapshot: Snapshot, stranger: str) -> str:
     cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers.get(stranger, "unknown")
     return (
         f"{stranger} (Corosync cluster {corosync}) is tagged for {cluster} but has never met a "
-        f"member, so it gets no address. Take the tag off: `aws ec2 delete-tags --resources "
-        f"{stranger} --tags Key=eip-arbiter:cluster`. To serve from it in an emergency: "
-        f"`eip-arbiter failover {cluster} --to {stranger} --force`"
+        f"member, so it gets no address. Stop its agent and take the tag off: `aws ec2 delete-tags "
+        f"--resources {stranger} --tags Key=eip-arbiter:cluster`. To serve from it in an "
+        f"emergency: `eip-arbiter failover {cluster} --to {stranger} --force`"
     )
 
 

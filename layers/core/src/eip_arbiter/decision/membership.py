@@ -11,8 +11,8 @@ class Membership:
     """Instance ids. Without `members` nobody is a stranger: no two nodes have met, or none is left.
 
     `joining` say that they have met a member, which no member has confirmed. Anybody could say so,
-    so they may get an address, but not from a holder that reports as it promised. `strangers`:
-    those that people were told about, with the name of their Corosync cluster.
+    so they get an address only if no standby is left, and not from a holder that reports as it
+    promised. `strangers`: those that people were told about, with their Corosync cluster's name.
     """
 
     members: tuple[str, ...] = ()

@@ -189,6 +189,10 @@ def next_nodes(case: Case, nodes: Iterable[Node]) -> dict[str, str]:
             said[node.name] = chance.next_node
     # Back on the holder is no answer to what would be if the holder failed.
     failed = case.holder.name if case.holder else ""
+    # A start that the arbiter refuses fails, and Pacemaker tries the next node.
+    refused = {node.name for node in standbys(case) if case.passed_over(node)}
+    fit = min((node.name for node in standbys(case) if not unfit(case, node)), default="")
+    said = {who: fit if fit and name in refused else name for who, name in said.items()}
     return {who: name for who, name in said.items() if not name or name != failed}
 
 

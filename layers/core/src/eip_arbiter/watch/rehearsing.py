@@ -10,13 +10,37 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from eip_contract.answer import DENIED
+
 from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.outcome import Note
+from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.looks import Ec2Word, Preflight
 from eip_arbiter.ports import THROTTLED, MoveFailedError
 
 PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""
+
+
+def without_mended(case: Case, ec2: Preflight) -> Note | None:
+    """Ends the refusal of a node that EC2 would take now, while it still refuses the holder.
+
+    A dry run that would say yes to the holder too does not see the reason, and proves nothing.
+    """
+    address, nodes = case.address, case.snapshot.nodes
+
+    def is_refused(node: Node) -> bool:
+        private_ip = node.private_ip(address.private_ip_index)
+        return bool(ec2.dry_run(address.allocation_id, node.interface_id, private_ip))
+
+    denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
+    if not (denied and address.is_denied and case.holder and is_refused(case.holder)):
+        return None
+    mended = next((i for i in denied if not is_refused(nodes[i])), None)
+    answers = {i: answer for i, answer in address.answers.items() if i != mended}
+    sentence = f"EC2 would move {address.public_ip} to {case.name(mended)} now"
+    return Note("R031", sentence, (), answers, address.order) if mended else None
 
 
 @dataclass

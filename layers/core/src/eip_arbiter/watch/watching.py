@@ -24,7 +24,7 @@ from eip_arbiter.watch.comparing import as_tagged, read_tags
 from eip_arbiter.watch.drifting import drift, put_in_place
 from eip_arbiter.watch.levels import holder_is_silent, levels
 from eip_arbiter.watch.reaching import tell_answers
-from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
+from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, without_mended
 
 RUN_MS = 40_000
 """So much of the function's time is for all clusters."""
@@ -137,6 +137,8 @@ class Watch:
                     self._retired(case)
                 continue
             cases.append(case)
+            if note := without_mended(case, self.preflight):
+                self.arbiter.commit(snapshot, address, note)
             if holder_is_silent(case):
                 since_ms = self._silent(case, before.silent_since_ms.get(resource))
                 silent.update({} if since_ms is None else {resource: since_ms})
