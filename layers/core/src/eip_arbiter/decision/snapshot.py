@@ -239,15 +239,6 @@ AHEAD_SECONDS = 300
 
 
 @dataclass(frozen=True, slots=True)
-class FormerReport:
-    """Which report of a node was its newest when it was forgotten: an older one is no news."""
-
-    incarnation: int
-    seq: int
-    received_at_ms: int
-
-
-@dataclass(frozen=True, slots=True)
 class Snapshot:
     """A cluster at one instant; `version` changes with every committed decision.
 
@@ -255,7 +246,6 @@ class Snapshot:
     `paused_by`: who paused it and why, "" if nobody said; `pause_replaced`: the pause before it.
     `table_id`: made once with the state; a new table has another one, and its terms begin anew.
     `waiting`: lines that were committed and may not be in the history yet, the oldest first.
-    `former`: what nodes that were forgotten had said last, the oldest first.
     """
 
     cluster_id: str
@@ -265,7 +255,6 @@ class Snapshot:
     paused_until_ms: int = 0
     table_id: str = field(default="", compare=False)
     waiting: tuple[HistoryEntry, ...] = ()
-    former: Mapping[str, FormerReport] = field(default_factory=dict)
     paused_by: str = ""
     pause_replaced: str = ""
     membership: Membership = field(default_factory=Membership)
