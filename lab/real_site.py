@@ -189,15 +189,17 @@ def boot_agent(
 
 
 def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None = None) -> None:
-    """Starts the agent as its systemd unit does."""
+    """Starts the agent as its systemd unit does, and waits until the process has its name."""
     cluster.run(name, ["sh", "-c", _FOLDERS])
-    cluster.spawn(
+    agent = cluster.spawn(
         name,
         ["/usr/bin/eip-agent", "run", "--config", "/etc/eip-agent/eip-agent.conf"],
         log="eip-agent.log",
         user=int(cluster.run(name, ["id", "-u", "eip-agent"]).stdout),
         env=env,
     )
+    node = cluster.node(name)
+    cluster.wait_until(lambda: not agent.running or bool(node.pids("eip-agent")), "its agent", 60)
 
 
 def built_package() -> Path:

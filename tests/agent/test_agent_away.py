@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import subprocess
 import time
 
 import pytest
@@ -28,6 +29,16 @@ def test_a_restart_of_the_agent_disturbs_nothing(node: FakeNode, number: int) ->
     assert {report.resources["eip"].state for report in fresh} == {"started"}
     assert not any(report.awaiting for report in fresh)
     assert node.act("monitor").returncode == 0
+
+
+def test_a_second_agent_does_not_start(node: FakeNode) -> None:
+    started(node)
+    command = [node.python, "-m", "eip_agent", "run", "--config", str(node.config)]
+    second = subprocess.run(
+        command, env=node.environment(), capture_output=True, text=True, timeout=60, check=False
+    )
+    assert (second.returncode, "already running" in second.stderr) == (1, True)
+    assert node.status()
 
 
 def test_a_stop_while_the_agent_is_away_is_reported_when_it_is_back(node: FakeNode) -> None:

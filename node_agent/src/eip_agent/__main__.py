@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import fcntl
 import os
 import signal
 import socket
@@ -105,8 +106,19 @@ def _ask_glibc(function: str, *arguments: int) -> None:
         getattr(ctypes.CDLL(None), function)(*arguments)
 
 
+def _be_the_only_one(lock: str) -> None:
+    """Two agents would report different things for one node. A full disk must not stop this one."""
+    with contextlib.suppress(OSError):
+        held = os.open(lock, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        try:
+            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit("eip-agent: an agent is already running here. Type: eip-agent status")
+
+
 def run(settings: Settings) -> int:
     """The service, until SIGTERM or SIGINT."""
+    _be_the_only_one(f"{settings.socket}.lock")
     with contextlib.suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
         name.write("eip-agent")  # for `ps` and `pgrep`: it is Python that runs
     # A resolver that hangs must not hold a report back: glibc reads this at the first look-up.
