@@ -160,6 +160,7 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
                 TWISTS[name](scene)
             time.sleep(SILENT_SECONDS if "agent_ended" in plan.twists else TOLD_SECONDS)
             scene.follow(lab.holder())  # a constraint may have moved the service
+            _await_one_word(lab, scene.holder)
             meant = dataclasses.replace(lab, parts=_parts(lab, plan, scene.holder))
             promise = ask(meant, scene.holder, scene.up)
             came = _fail(meant, plan, scene, promise)
@@ -167,6 +168,16 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
     except (ClusterError, subprocess.SubprocessError, OSError, RuntimeError) as error:
         raise SpoiledError(f"{type(error).__name__}: {error}") from error
     return promise, came
+
+
+def _await_one_word(lab: Lab, holder: str) -> None:
+    """On a busy machine one node's scheduler answers later than the other's; not for long."""
+    deadline = time.monotonic() + TOLD_SECONDS
+    while time.monotonic() < deadline:
+        (planned,) = lab.verb("plan", node=holder)["addresses"]
+        if len(set(planned["pacemaker"].values())) <= 1:
+            return
+        time.sleep(1.0)
 
 
 def _parts(lab: Lab, plan: Plan, holder: str) -> tuple[str, ...]:

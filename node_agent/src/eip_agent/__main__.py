@@ -109,6 +109,7 @@ def _ask_glibc(function: str, *arguments: int) -> None:
 def _be_the_only_one(lock: str) -> None:
     """Two agents would report different things for one node. A full disk must not stop this one."""
     with contextlib.suppress(OSError):
+        os.makedirs(os.path.dirname(lock), exist_ok=True)
         held = os.open(lock, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
         try:
             fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
