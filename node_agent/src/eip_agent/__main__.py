@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import json
 import fcntl
+import json
 import os
 import signal
 import socket

@@ -134,9 +134,9 @@ def test_a_member_that_is_renamed_takes_over(cluster: Cluster, local: Local) -> 
     assert cluster.world.holder() == "n2"
 
 
-def tag_for_another_cluster(cluster: Cluster, local: Local) -> None:
+def tag_for_another_cluster(cluster: Cluster, local: Local, name: str = "other") -> None:
     both = [cluster.instance("n1"), cluster.instance("n2")]
-    local.ec2.create_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster", "Value": "other"}])
+    local.ec2.create_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster", "Value": name}])
 
 
 def test_a_wrong_tag_takes_no_address_from_a_member_that_reports(
@@ -149,10 +149,14 @@ def test_a_wrong_tag_takes_no_address_from_a_member_that_reports(
 
 
 def test_members_that_have_gone_to_another_cluster_keep_no_new_node_out(
-    cluster: Cluster, local: Local
+    cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
-    tag_for_another_cluster(cluster, local)
+    other = new_cluster()
+    tag_for_another_cluster(cluster, local, other.id)
     Watched(local, cluster).look(120)
+    assert cluster.snapshot.membership.members, "the tag alone may be a mistake"
+    for node in ("n1", "n2"):
+        local.hear(replace(cluster.stands_by(node), cluster_id=other.id))
     assert not cluster.snapshot.membership.members
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"

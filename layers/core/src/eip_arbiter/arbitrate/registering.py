@@ -73,8 +73,10 @@ class Registry:
             cluster=cluster_id,
             instance=instance_id,
         )
-        if former and former != cluster_id:
-            self._leave(former, instance_id, cluster_id)
+        if former and former != cluster_id and (left := self.store.read(former)):
+            # A tag may be a typo. Only this ends a membership: its agent reports elsewhere too.
+            left = self._take_out(left, {instance_id: cluster_id})
+            self.admit(left, members.without(left, (instance_id,)))
         snapshot = self.store.read(cluster_id)
         if snapshot is not None:
             snapshot = self._agree_as_far_as_possible(snapshot, tagged)
@@ -220,7 +222,7 @@ class Registry:
             for a in snapshot.addresses.values()
             if a.phase is Phase.MOVING and at_ms < a.deadline_ms
         }
-        gone = {i: belongs_to for i, belongs_to in gone.items() if i not in goes_to}
+        gone = {i: to for i, to in gone.items() if i in snapshot.nodes.keys() - goes_to}
         if not gone:
             return snapshot
         told = {i: _belongs_elsewhere(snapshot, i, belongs_to) for i, belongs_to in gone.items()}
@@ -243,7 +245,7 @@ class Registry:
             self.store.append_history(entry)
         if lines:
             self.store.drop_waiting(snapshot.cluster_id, [lines[0].version])
-        return self.admit(outcome.snapshot, members.without(outcome.snapshot, gone))
+        return outcome.snapshot
 
     def _line(self, snapshot: Snapshot, address: Address, sentence: str) -> HistoryEntry:
         """A line of history about an address that tags changed, not a decision."""
