@@ -216,19 +216,14 @@ def test_a_node_whose_tag_is_gone_has_no_say_once_its_agent_starts_anew(
     assert cluster.holder == "n1"
 
 
-def test_the_address_of_a_holder_whose_tag_is_gone_goes_to_who_claims_it(
+def test_a_holder_whose_tag_is_gone_keeps_its_address(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     untag(aws, cluster.instance("n1"))
     local.hear(cluster.runs("n1", incarnation=2))
-    assert (cluster.holder, cluster.address.term) == (None, 1)
-    assert cluster.world.holder() == "n1", "EC2 is not asked to move it before somebody claims"
-    (line,) = cluster.history("note")
-    assert line["sentence"]["S"].endswith(f"and {cluster.public_ip} (eip) is with nobody")
     local.hear(cluster.claims("n2", lost=()))
-    assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
-    assert (cluster.address.rule, cluster.address.term) == ("R050", 2)
+    assert (cluster.holder, cluster.world.holder(), cluster.address.term) == ("n1", "n1", 1)
 
 
 def test_a_node_that_moves_to_another_cluster_leaves_the_first_with_its_first_report(
