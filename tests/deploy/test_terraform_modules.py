@@ -67,8 +67,8 @@ TABLES_1, TABLES_2 = (
     f'{{ destination = "10.99.0.1{n}/32", route_tables = {{ a = "rtb-{n}" }} }}' for n in (1, 2)
 )
 OF_AN_INSTANCE = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
-OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT, tags.TAG_STACK}
-OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT, tags.TAG_STACK}
+OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT}
+OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT}
 
 
 def text(folder: str) -> str:
@@ -98,7 +98,7 @@ def test_the_tags_are_those_that_the_code_reads() -> None:
     assert options("addresses") == OF_AN_ADDRESS
     assert options("overlay_addresses") == OF_A_ROUTE
     said = set(re.findall(r'"(eip-arbiter:[a-z-]+)"', text("cluster")))
-    assert said == {tags.TAG_CLUSTER, tags.TAG_RESOURCE, route_tags.TAG_ROUTES}
+    assert said == {tags.TAG_CLUSTER, tags.TAG_RESOURCE, tags.TAG_STACK, route_tags.TAG_ROUTES}
     known = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
     assert known == said - {route_tags.TAG_ROUTES} | OF_AN_INSTANCE | OF_AN_ADDRESS, (
         "else a tag is new, and not offered"

@@ -53,8 +53,8 @@ variable "addresses" {
 
   validation {
     condition = alltrue([for address in values(var.addresses) : length(setsubtract(keys(address.options),
-    ["private-ip-index", "serve-without", "stack"])) == 0])
-    error_message = "The options of an address are private-ip-index, serve-without and stack."
+    ["private-ip-index", "serve-without"])) == 0])
+    error_message = "The options of an address are private-ip-index and serve-without."
   }
 }
 
@@ -73,8 +73,8 @@ variable "overlay_addresses" {
 
   validation {
     condition = alltrue([for address in values(var.overlay_addresses) : length(setsubtract(keys(address.options),
-    ["serve-without", "stack"])) == 0])
-    error_message = "The options of an overlay address are serve-without and stack."
+    ["serve-without"])) == 0])
+    error_message = "The only option of an overlay address is serve-without."
   }
 
   validation {
