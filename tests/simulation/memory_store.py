@@ -23,8 +23,8 @@ from eip_arbiter.decision.snapshot import (
     Phase,
     Snapshot,
     overtaken_by,
+    unheld,
 )
-from eip_arbiter.decision.transition import unheld
 from eip_arbiter.ports import (
     NOTHING_SAID,
     Committed,

@@ -6,14 +6,13 @@ at EC2.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from dataclasses import replace
 
 from eip_contract.answer import DENIED, PLACE
 
 from eip_arbiter.decision.outcome import Change, Grant, Note, Resume
 from eip_arbiter.decision.policy import BY_HAND, DRIFT_RULE, HOUR_MS, Policy
-from eip_arbiter.decision.snapshot import Address, Order, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, Order, Phase
 
 ORDERED = ("R020", BY_HAND)
 REMEMBERED_ORDERS = 5
@@ -87,16 +86,4 @@ def settle(address: Address, association_id: str, interface_id: str, now_ms: int
         changed_at_ms=now_ms,
         denials=address.denials + 1 if denied else 0,
         throttled=False,
-    )
-
-
-def unheld(snapshot: Snapshot, instance_ids: Collection[str]) -> tuple[Address, ...]:
-    """The addresses that these instances hold, as they are once the instances are forgotten.
-
-    With nobody, and where EC2 was last known to have them: a move to one of them ends.
-    """
-    return tuple(
-        replace(address, holder=None, phase=Phase.SETTLED)
-        for address in snapshot.addresses.values()
-        if address.holder in instance_ids
     )
