@@ -26,6 +26,14 @@ from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, VIP
 TOKEN_MS = 1000
 TOLD_SECONDS = 13.0
 """A node looks at its cluster each 10 s while nothing wakes it, and then reports."""
+ASKED_SECONDS = 25.0
+_HAS_ASKED = """
+cd /run/eip-agent/scheduler || exit
+epoch() { grep -o -m 1 ' epoch="[0-9]*"'; }
+[ "$(epoch < cib.xml)" = "$(cibadmin --query --no-children | epoch)" ] &&
+    [ -z "$(find . -newermt '2 seconds ago')" ]
+"""
+"""Whether the agent's copy of the CIB is the present configuration, and it is done with it."""
 SILENT_SECONDS = 25.0
 """An agent that has ended is told by its silence only: it promised a report in 10 s, and gets as
 much again."""
@@ -160,7 +168,7 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
                 TWISTS[name](scene)
             time.sleep(SILENT_SECONDS if "agent_ended" in plan.twists else TOLD_SECONDS)
             scene.follow(lab.holder())  # a constraint may have moved the service
-            _await_one_word(lab, scene.holder)
+            _await_answers(lab, [scene.holder, *scene.up])
             meant = dataclasses.replace(lab, parts=_parts(lab, plan, scene.holder))
             promise = ask(meant, scene.holder, scene.up)
             came = _fail(meant, plan, scene, promise)
@@ -170,14 +178,14 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
     return promise, came
 
 
-def _await_one_word(lab: Lab, holder: str) -> None:
-    """On a busy machine one node's scheduler answers later than the other's; not for long."""
-    deadline = time.monotonic() + TOLD_SECONDS
-    while time.monotonic() < deadline:
-        (planned,) = lab.verb("plan", node=holder)["addresses"]
-        if len(set(planned["pacemaker"].values())) <= 1:
-            return
-        time.sleep(1.0)
+def _await_answers(lab: Lab, nodes: list[str]) -> None:
+    """On a busy machine the scheduler takes seconds to answer, and the agent pauses after each."""
+    deadline = time.monotonic() + ASKED_SECONDS
+    for node in nodes:
+        while time.monotonic() < deadline and lab.cluster.node(node).pids("eip-agent"):
+            if lab.cluster.run(node, ["sh", "-c", _HAS_ASKED], check=False).returncode == 0:
+                break
+            time.sleep(1.0)
 
 
 def _parts(lab: Lab, plan: Plan, holder: str) -> tuple[str, ...]:
