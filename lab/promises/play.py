@@ -165,7 +165,9 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
             )
             back.callback(_put_back, lab, scene)
             for name in plan.twists:
-                TWISTS[name](scene)
+                # Together and apart at once: Pacemaker itself then keeps changing its mind.
+                if name != "another_with_it" or "never_with_another" not in plan.twists:
+                    TWISTS[name](scene)
             time.sleep(SILENT_SECONDS if "agent_ended" in plan.twists else TOLD_SECONDS)
             scene.follow(lab.holder())  # a constraint may have moved the service
             _await_answers(lab, [scene.holder, *scene.up])
