@@ -12,18 +12,19 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from eip_arbiter.aws.state_item import from_snapshot
+from eip_arbiter.decision.forgetting import former_with, unheld
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
+    FormerReport,
     HistoryEntry,
     Node,
     Phase,
     Snapshot,
     overtaken_by,
-    unheld,
 )
 from eip_arbiter.ports import (
     NOTHING_SAID,
@@ -76,6 +77,9 @@ class MemoryStore:
             if self.is_retried and known == heard:
                 return Committed(before)
             return StaleReport(known.incarnation, known.seq)
+        former = before.former.get(report.instance_id)
+        if former and not self.is_newer(former, report):
+            return StaleReport(former.incarnation, former.seq)
         alarm = None
         if report.raises_alarm:
             alarm = received_at_ms if node.alarm_since_ms is None else node.alarm_since_ms
@@ -83,7 +87,7 @@ class MemoryStore:
         return Committed(self._put_node(before, after))
 
     @staticmethod
-    def is_newer(known: LastReport, report: NodeReport) -> bool:
+    def is_newer(known: LastReport | FormerReport, report: NodeReport) -> bool:
         """The condition of a report's write."""
         return (known.incarnation, known.seq) < (report.incarnation, report.seq)
 
@@ -154,7 +158,8 @@ class MemoryStore:
         left = {i: node for i, node in now.nodes.items() if i not in instance_ids}
         with_nobody = {a.resource: a for a in unheld(now, instance_ids)}
         addresses = {**now.addresses, **with_nobody}
-        return self._put(replace(now, nodes=left, addresses=addresses), line)
+        former = former_with(now, instance_ids)
+        return self._put(replace(now, nodes=left, addresses=addresses, former=former), line)
 
     def commit(
         self,

@@ -20,6 +20,7 @@ from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import DRIFT_RULE, MOST_DOUBLINGS
 
+from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant
 
 
@@ -68,6 +69,12 @@ def claimant_says_since_when_it_waits() -> list[Patch]:
 
     original = Case._opening  # noqa: SLF001
     return [(Case, "_opening", opening)]
+
+
+@mutant
+def forgotten_node_leaves_no_trace() -> list[Patch]:
+    """What a node said before it was forgotten counts as new once it is registered again."""
+    return [(memory_store, "former_with", lambda snapshot, instance_ids: {})]
 
 
 @mutant

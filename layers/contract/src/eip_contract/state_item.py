@@ -26,6 +26,7 @@ PAUSED_UNTIL = "pu"
 TABLE_ID = "id"
 """Made once with the item: terms are compared only under one id, since a new table begins anew."""
 
+FORMER = "fo"
 """The newest report of nodes that were forgotten, by their ids; not there before the first one."""
 
 # Of a registered node.
@@ -116,7 +117,7 @@ class ClusterStatus:
     last; a reader that watches it advance knows that the other node still speaks. `paused_until_ms`
     is 0 where the cluster is not paused.
     `late` are the instances whose last report was delivered too late to tell that they speak now;
-    `own_elastic_ips` are by
+    `former` has the last reports of those that were forgotten. `own_elastic_ips` are by
     instance and private address those that are none of the cluster's, as EC2 said last;
     `endangered` are by instance those of them that an address of the cluster would throw off.
     `private_ips` are by instance those of the interface that gets addresses, which is in
@@ -131,6 +132,7 @@ class ClusterStatus:
     paused_until_ms: int = 0
     table_id: str = ""
     late: frozenset[str] = frozenset()
+    former: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     own_elastic_ips: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     endangered: Mapping[str, str] = field(default_factory=dict)
     private_ips: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -243,6 +245,7 @@ def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
         paused_until_ms=_number(plain.get(PAUSED_UNTIL, 0)),
         table_id=_text(plain.get(TABLE_ID, "")),
         late=frozenset(i for i, record in reports.items() if record.get(LATE, 0) > LATE_MS),
+        former={i: _order(raw) for i, raw in plain.get(FORMER, {}).items()},
         own_elastic_ips={
             i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(MEMBERS, {}).items()
         },

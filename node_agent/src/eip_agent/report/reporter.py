@@ -67,9 +67,10 @@ class Reporter:
         """Goes on above what the table has of this node, where that is ahead; tells whether it was.
 
         A clock that was wrong, a quick restart or somebody else's report did that. The control
-        plane takes in only what is newer than it has, so that this node would not be heard.
+        plane takes in only what is newer than it has, so that this node would not be heard; nor
+        would one that it has forgotten meanwhile.
         """
-        reports = s.status.last_reports if s.status else {}
+        reports = {**s.status.former, **s.status.last_reports} if s.status else {}
         known = reports.get(s.instance_id, (0, 0))
         if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
             return False

@@ -16,6 +16,7 @@ from eip_contract.report import NodeReport
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
+from eip_arbiter.decision.forgetting import former_with, unheld
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
@@ -26,7 +27,6 @@ from eip_arbiter.decision.snapshot import (
     Node,
     Snapshot,
     overtaken_by,
-    unheld,
 )
 from eip_arbiter.ports import (
     NOTHING_SAID,
@@ -42,9 +42,10 @@ MEMBER_SORT_KEY = "member"
 
 # One clause a line; each names what it protects from.
 _KNOWN_NODE = f"attribute_exists({key.MEMBERS}.#i)"
-_NEWER_REPORT = (
-    f"(attribute_not_exists({key.REPORTS}.#i) OR {key.REPORTS}.#i.#inc < :inc"
-    f" OR ({key.REPORTS}.#i.#inc = :inc AND {key.REPORTS}.#i.#seq < :seq))"
+_NEWER_REPORT, _NEWER_THAN_BEFORE = (
+    f"(attribute_not_exists({known}.#i) OR {known}.#i.#inc < :inc"
+    f" OR ({known}.#i.#inc = :inc AND {known}.#i.#seq < :seq))"
+    for known in (key.REPORTS, key.FORMER)
 )
 
 
@@ -64,7 +65,7 @@ class DynamoDbStore(StateTable):
         item = self._update(
             report.cluster_id,
             f"SET {key.REPORTS}.#i = :r{alarm}",
-            f"{_KNOWN_NODE} AND {_NEWER_REPORT}",
+            f"{_KNOWN_NODE} AND {_NEWER_REPORT} AND {_NEWER_THAN_BEFORE}",
             {"#i": report.instance_id, "#inc": key.INCARNATION, "#seq": key.SEQ},
             values,
             # With the time of receipt: another delivery of the same report is another write.
@@ -73,6 +74,7 @@ class DynamoDbStore(StateTable):
         if isinstance(item, Written):
             return Committed(shape.to_snapshot(report.cluster_id, item.item))
         known = item.item.get(key.REPORTS, {}).get(report.instance_id)
+        known = known or item.item.get(key.FORMER, {}).get(report.instance_id)
         if report.instance_id not in item.item.get(key.MEMBERS, {}) or known is None:
             return Unregistered()
         return StaleReport(known[key.INCARNATION], known[key.SEQ])
@@ -168,8 +170,10 @@ class DynamoDbStore(StateTable):
         names = {f"#i{index}": instance for index, instance in enumerate(instance_ids)}
         parts = (key.MEMBERS, key.REPORTS, shape.ALARMS, shape.EVIDENCE)
         gone = ", ".join(f"{part}.{name}" for name in names for part in parts)
+        former = shape.from_former(former_with(snapshot, instance_ids))
+        change.values[":former"] = former
         change.rest_on(reports_of(snapshot, instance_ids))
-        sets = change.sets
+        sets = f"{change.sets}, {key.FORMER} = :former"
         for index, address in enumerate(unheld(snapshot, instance_ids)):
             names[f"#a{index}"] = address.resource
             change.values[f":a{index}"] = shape.ADDRESS.write(address)

@@ -19,6 +19,7 @@ from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
     Address,
     Ec2Evidence,
+    FormerReport,
     HistoryEntry,
     Node,
     Order,
@@ -119,6 +120,7 @@ ADDRESS = Codec(
 )
 EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
 LINE = Codec(HistoryEntry, at_ms="at", resource="r", term="t", kind="k", sentence="s", evidence="e")
+_FORMER = Codec(FormerReport, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
 MEMBERSHIP = Codec(Membership, members="m", joining="j", strangers="s")
 _CLUSTER = Codec(
     Snapshot,
@@ -133,6 +135,7 @@ _CLUSTER = Codec(
 
 def to_snapshot(cluster_id: str, item: Mapping[str, Any]) -> Snapshot:
     """The snapshot of a plain item."""
+    former = [(instance, _FORMER.read(raw)) for instance, raw in item.get(key.FORMER, {}).items()]
     lines = [
         LINE.read(raw, cluster_id=cluster_id, version=int(version))
         for version, raw in item.get(WAITING, {}).items()
@@ -143,6 +146,7 @@ def to_snapshot(cluster_id: str, item: Mapping[str, Any]) -> Snapshot:
         nodes={instance: _to_node(instance, item) for instance in item[key.MEMBERS]},
         addresses={r: ADDRESS.read(raw, resource=r) for r, raw in item[key.ADDRESSES].items()},
         waiting=tuple(sorted(lines, key=lambda line: line.version)),
+        former=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
     )
 
 
@@ -173,7 +177,13 @@ def from_snapshot(snapshot: Snapshot) -> dict[str, Any]:
         key.MEMBERS: {node.instance_id: NODE.write(node) for node in nodes},
         key.REPORTS: {n.instance_id: from_report(n.report) for n in nodes if n.report},
         key.ADDRESSES: {name: ADDRESS.write(a) for name, a in snapshot.addresses.items()},
+        key.FORMER: from_former(snapshot.former),
     }
+
+
+def from_former(former: Mapping[str, FormerReport]) -> dict[str, Any]:
+    """What forgotten nodes had said last."""
+    return {instance: _FORMER.write(report) for instance, report in former.items()}
 
 
 def from_report(report: LastReport) -> dict[str, Any]:

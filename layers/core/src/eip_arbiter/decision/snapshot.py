@@ -5,8 +5,8 @@ Plain frozen data. Times are the arbiter's milliseconds, identities are EC2 inst
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 from hashlib import sha256
 from itertools import takewhile
@@ -239,6 +239,15 @@ AHEAD_SECONDS = 300
 
 
 @dataclass(frozen=True, slots=True)
+class FormerReport:
+    """Which report of a node was its newest when it was forgotten: an older one is no news."""
+
+    incarnation: int
+    seq: int
+    received_at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """A cluster at one instant; `version` changes with every committed decision.
 
@@ -246,6 +255,7 @@ class Snapshot:
     `paused_by`: who paused it and why, "" if nobody said; `pause_replaced`: the pause before it.
     `table_id`: made once with the state; a new table has another one, and its terms begin anew.
     `waiting`: lines that were committed and may not be in the history yet, the oldest first.
+    `former`: what nodes that were forgotten had said last, the oldest first.
     """
 
     cluster_id: str
@@ -255,6 +265,7 @@ class Snapshot:
     paused_until_ms: int = 0
     table_id: str = field(default="", compare=False)
     waiting: tuple[HistoryEntry, ...] = ()
+    former: Mapping[str, FormerReport] = field(default_factory=dict)
     paused_by: str = ""
     pause_replaced: str = ""
     membership: Membership = field(default_factory=Membership)
@@ -276,15 +287,3 @@ class Snapshot:
         if name in self.nodes:
             return (self.nodes[name],)
         return tuple(n for n in self.own.values() if n.report and n.report.node_name == name)
-
-
-def unheld(snapshot: Snapshot, instance_ids: Collection[str]) -> tuple[Address, ...]:
-    """The addresses that these instances hold, as they are once the instances are forgotten.
-
-    With nobody, and where EC2 was last known to have them: a move to one of them ends.
-    """
-    return tuple(
-        replace(address, holder=None, phase=Phase.SETTLED)
-        for address in snapshot.addresses.values()
-        if address.holder in instance_ids
-    )
