@@ -130,7 +130,9 @@ def _was_put(watch: Watch, now: Address, interface: str, journal: list[Landing])
 def is_unforeseen(watch: Watch, now: Address, landing: Landing) -> bool:
     """Whether a hand moved it, a call that landed after its time, or one of a table before."""
     late = landing.at - landing.asked_at > watch.world.region.policy.move_ms / 1000
-    unforeseen = landing.term == MEDDLED or late or landing.term > now.term
+    # Two tables count their terms alike, so the term alone does not tell them apart.
+    of_old = landing.term > now.term or landing.asked_at < watch.replaced_at < landing.at
+    unforeseen = landing.term == MEDDLED or late or of_old
     return unforeseen and landing.allocation_id == now.allocation_id
 
 

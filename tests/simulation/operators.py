@@ -59,21 +59,20 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
     node, counts = watch.node(order.target), watch.world.result.counts
     cluster = watch.cluster_of(node)
     group = cluster.pacemaker.configuration.group or (resource,)
-    standing = [truth.address_of(watch, node.cluster_id, each).order for each in group]
-    is_replaced = any(each and each.issued_at_ms > order.issued_at_ms for each in standing)
-    is_void = is_replaced or order.id in watch.cancelled or order.id not in watch.orders_taken
+    is_void = order.id in watch.cancelled or order.id not in watch.orders_taken
     has_failed = not node.could_run(resource) and not any(map(node.owes, group))
-    could = not has_failed and all(standing_by.could_serve(watch, node, r) for r in group)
     weather = ", while AWS had faults" if watch.world.weather.struck_at > given_at else ""
     if watch.world.weather.outage_at > given_at:
         weather = ", while EC2, Lambda or DynamoDB was down"
     # The move itself may cut the target's way to AWS.
     has_it = not truth.is_elsewhere(watch, cluster, group[0], [node]) and node.powered
+    able = standing_by.may_serve if has_it else standing_by.could_serve
+    could = (has_it or not has_failed) and all(able(watch, node, r) for r in group)
     if all(
         truth.runs(node, r) and not truth.is_elsewhere(watch, cluster, r, [node]) for r in group
     ):
         counts[f"order served within 15 s{weather}"] += 1
-    elif is_void or not (has_it or could):
+    elif is_void or not could:
         counts["order taken back, or its target could not serve"] += 1
     elif watch.now - given_at < SERVED_SECONDS:
         watch.world.loop.at(0.5, lambda: follow(watch, resource, order, given_at))

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 MOST_SECONDS = 30.0
 TOLD_SECONDS = 15.0
+MAPPING_SECONDS = 20.0
+"""So long a move may cut a node's only way to AWS. Meanwhile it is no node that could serve."""
 
 
 def serves(watch: Watch, node: Node) -> bool:
@@ -26,10 +28,15 @@ def serves(watch: Watch, node: Node) -> bool:
 
 def could_serve(watch: Watch, node: Node, resource: str) -> bool:
     """Whether neither Pacemaker, nor EC2, nor an operator keeps a resource from a healthy node."""
+    return liveness.hears(node) and may_serve(watch, node, resource)
+
+
+def may_serve(watch: Watch, node: Node, resource: str) -> bool:
+    """The same, whether or not the node reaches AWS now."""
     pacemaker, ec2, side = node.cluster, watch.world.region.ec2, node.peer.side
     configuration = pacemaker.configuration
     return (
-        liveness.hears(node)
+        node.powered
         and not any(node.troubles.values())
         and configuration.manages(resource)
         and not configuration.forbids(resource, node.name)
@@ -86,11 +93,13 @@ def next_failover_works(watch: Watch) -> str | None:
     watch.world.tell(f"FAULT the next failover: {active.key} loses its power")
     watch.world.watch.disturb(active)
     active.cut_power()
-    end = watch.now + MOST_SECONDS
-    while watch.now < end:
+    end, last = watch.now + MOST_SECONDS, watch.now + MOST_SECONDS + MAPPING_SECONDS
+    while watch.now < min(end, last):
         watch.world.loop.run_until(watch.now + 1.0)
         if truth.is_served(watch, cluster, resource):
             return None
+        if not any(map(liveness.hears, others)):
+            end += 1.0
     return f"nobody took over from {active.key}: " + "; ".join(
         liveness.reasons(watch, cluster, resource)
     )

@@ -61,6 +61,7 @@ class ToldByRegion(Watch):
             self.orders_taken[after.order.id] = self.now
             if not after.order.id.endswith("-back"):
                 self.check(operators.one_target, read, after.order.target)
+                self.cancelled.update([old.order.id] if old.order else ())
             operators.follow(self, after.resource, after.order, self.now)
         if after.term == old.term and after.holder == old.holder:
             self.check(routing.moved_back_was_away, old, after)
