@@ -20,7 +20,7 @@ NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 export SAM_CLI_TELEMETRY := 0
 
-.PHONY: help demo lab lab-faults outage matrix test test-all soak clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy acceptance release agent-packages repository packages clean
+.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy acceptance release agent-packages repository packages clean
 
 help: ## List the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -33,6 +33,9 @@ lab: $(VENV)/.lab packages ## The same on a real Pacemaker cluster, compared wit
 
 lab-faults: $(VENV)/.lab packages ## Inject random faults into real clusters (root): ROUNDS=100, SEED=1, ARGS="--first 7"
 	@$(PY) -m lab.rounds --rounds $(ROUNDS) --seed $(SEED) $(ARGS)
+
+troubles: $(VENV)/.lab packages ## Six troubles on a real cluster, as the person on call meets them (root)
+	@$(PY) -m lab.troubles $(ARGS)
 
 outage: $(VENV)/.lab packages ## Replay an AWS outage on a real cluster (root): WHICH=2025-10, 2026-03 or 2026-05
 	@$(PY) -m lab outage $(WHICH) $(ARGS)
@@ -61,10 +64,9 @@ sim-mutants: $(VENV)/.dev ## Plant bugs, and count how many seeds find each
 bench: $(VENV)/.bench ## Measure everything and write docs/measured.md; the cluster needs root
 	@$(PY) -m bench $(ARGS)
 
-docs: $(VENV)/.dev ## Generate docs/rules.md, docs/reference.md and docs/alarms.svg
+docs: $(VENV)/.dev ## Generate docs/rules.md and docs/reference.md
 	@cd tests && ../$(PY) -m scenarios.page
 	@cd tests && PYTHONPATH=../layers/contract/src:../layers/core/src:../node_agent/src ../$(PY) -m docs.reference
-	@cd tests && ../$(PY) -m alarms.picture
 
 site: .venv-site/.ok ## Build the docs as a site that works offline: dist/site/index.html
 	@.venv-site/bin/sphinx-build -q -W --keep-going -c docs . dist/site

@@ -33,7 +33,7 @@ Parameters:
     Type: String
     Default: ""
     AllowedPattern: "|[^@ ]+@[^@ ]+"
-    Description: Email address that gets every notice and every alarm. Empty for none
+    Description: Email address that gets every move, every problem and every alarm. Empty for none
   RunbookUrl:
     Type: String
     Default: docs/runbook.md
@@ -93,6 +93,8 @@ Globals:
         STACK_NAME: !Ref AWS::StackName
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
+        TOPIC_ARN: !Ref Notices
+        RUNBOOK_URL: !Ref RunbookUrl
         DRIFT_SECONDS: !Ref DriftSeconds
         ROUTES: !Ref OverlayAddresses
         ROUTES_ROLE: !Ref RouteTablesRole
@@ -127,7 +129,7 @@ Resources:
                 events:source: "eip-arbiter.node/${ec2:SourceInstanceARN}"
 
   Notices:
-    # What people are told. Further subscribers (a chat, a pager) go on this topic.
+    # Mails for people: each move, each problem and each alarm. Programs listen on the bus.
     Type: AWS::SNS::Topic
     Properties:
       DisplayName: EIP Arbiter
@@ -139,12 +141,6 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # EventBridge's guide wants no condition here: with one, notices are dropped.
-          - Sid: Rules
-            Effect: Allow
-            Principal: {Service: events.amazonaws.com}
-            Action: sns:Publish
-            Resource: !Ref Notices
           - Sid: Alarms
             Effect: Allow
             Principal: {Service: cloudwatch.amazonaws.com}
@@ -159,30 +155,6 @@ Resources:
       TopicArn: !Ref Notices
       Protocol: email
       Endpoint: !Ref NotifyEmail
-
-  AnnouncedRule:
-    Type: AWS::Events::Rule
-    Properties:
-      Description: What the arbiter announces goes to people, unless it is marked as quiet
-      EventBusName: !Ref Bus
-      EventPattern:
-        source: ["eip-arbiter"]
-        detail: {quiet: [{exists: false}]}
-      Targets:
-        - Id: Notices
-          Arn: !Ref Notices
-          RetryPolicy: {MaximumEventAgeInSeconds: 3600, MaximumRetryAttempts: 20}
-          DeadLetterConfig: {Arn: !GetAtt DeadLetters.Arn}
-          InputTransformer:
-            InputPathsMap:
-              kind: $.detail-type
-              cluster: $.detail.cluster_id
-              sentence: $.detail.sentence
-              runbook: $.detail.runbook
-            InputTemplate: !Sub >-
-              "<kind>, cluster <cluster>: <sentence> (Type: aws lambda invoke --function-name ${Operate}
-              --cli-binary-format raw-in-base64-out --payload '{\"verb\": \"doctor\", \"cluster\": \"<cluster>\"}'
-              /dev/stdout Runbook: ${RunbookUrl}#<runbook>)"
 
   Table:
     Type: AWS::DynamoDB::Table
@@ -308,7 +280,7 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/watch
-      Description: Each minute, what no report carries on, and whether a failover would work now
+      Description: Each minute, finds the problems of each cluster and tells people when one begins or ends
       Role: !GetAtt WatchRole.Arn
       MemorySize: !Ref WatchMemory
       # It looks at one cluster after the other. A move that it carries on is bounded by the move's
@@ -436,9 +408,13 @@ Resources:
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type: [Address Moved, Split Brain, Move Failed, Stranger]
+                    events:detail-type: Address Moved
                   # ForAllValues is true of an absent key.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
+              - &MailStatement
+                Effect: Allow
+                Action: sns:Publish
+                Resource: !Ref Notices
         - &AddressesPolicy
           PolicyName: addresses
           PolicyDocument:
@@ -510,9 +486,9 @@ Resources:
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type:
-                      [Address Moved, Split Brain, Move Failed, Stranger, Holder Silent, Not Ready]
+                    events:detail-type: [Address Moved, Problem Began, Problem Ended, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
+              - *MailStatement
         # The arbitrate function's own: it compares the same tags, and a dry run answers for its moves.
         - *AddressesPolicy
 
@@ -644,72 +620,20 @@ Resources:
               Bool: {"lambda:InvokedViaFunctionUrl": "true"}
               "Null": {"ec2:SourceInstanceARN": "false"}
 
-  # Each alarm says what is so, what to type and where the runbook says more. An alarm cannot search
-  # over clusters, so what it watches is written for the stack, or is AWS's own metric. The watch writes
-  # five levels each minute: how many addresses or nodes are in a trouble now. An alarm on a level lasts
-  # as long as its trouble. Where the watch cannot look, `ignore` leaves an alarm as it is, since no data
-  # is no word that a trouble is over; NotReadyAlarm alone takes it for a trouble of its own.
-  MoveFailedAlarm:
+  # Alarms are about the arbiter itself. An alarm cannot name a cluster, so the problems of clusters are events and
+  # mails. Each alarm says what is so, what to type and where the runbook says more.
+  WatchAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub >-
-        A granted Elastic IP is not on its node: EC2 has not moved it in time. The arbiter tries again with each
-        report and each minute. EC2's error is in the log line "was not moved". UnauthorizedOperation means that a
-        tag is missing. For a rate limit or an outage, wait, or move the address by hand.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
+        The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
+        Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for WatchMemory.
+        Type: aws logs tail ${WatchLogs} --since 15m --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#a-move-failed
+        Runbook: ${RunbookUrl}#the-per-minute-check-fails
       Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: MoveFailed
+      MetricName: Unchecked
       Dimensions: &StackDimension [{Name: Stack, Value: !Ref AWS::StackName}]
-      Statistic: Maximum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      # One look may come late, and two of them may fall into one minute.
-      EvaluationPeriods: 3
-      DatapointsToAlarm: 2
-      TreatMissingData: ignore
-      AlarmActions: &Notify [!Ref Notices]
-      OKActions: *Notify
-
-  SplitBrainAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub >-
-        Two nodes want the same Elastic IP and do not see each other. The active node answers and keeps it, the
-        other one is refused, and nothing moves. The notice "Split Brain" names the cluster. Repair the network
-        between the nodes. If your users cannot reach the active node, run failover.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#split-brain
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: SplitBrain
-      Dimensions: *StackDimension
-      Statistic: Maximum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      # One look is enough; it is over after three without.
-      EvaluationPeriods: 3
-      DatapointsToAlarm: 1
-      TreatMissingData: ignore
-      AlarmActions: *Notify
-      OKActions: *Notify
-
-  NotReadyAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub >-
-        A failover of at least one address would not work now, or not by itself. The notice "Not Ready" and doctor
-        say which one and why: a standby that is silent, unhealthy or refused by EC2, drift, or a pause.
-        If there is no data, the watch function does not run: read its log.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#a-failover-would-not-work-now
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: NotReady
-      Dimensions: *StackDimension
       Statistic: Maximum
       Period: 60
       ComparisonOperator: GreaterThanThreshold
@@ -717,63 +641,16 @@ Resources:
       EvaluationPeriods: 3
       # That nobody looks is no calm.
       TreatMissingData: breaching
-      AlarmActions: *Notify
-      OKActions: *Notify
-
-  HolderSilentAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub >-
-        The active node of an Elastic IP has not reported for two minutes. The address is still there, usually
-        because no other node claims it. The notice "Holder Silent" names the cluster. If the node serves, its agent
-        or its path to AWS is broken: run eip-agent status there. If it is dead, Pacemaker on the other node did not
-        take over: run pcs status there, then failover.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#the-holder-is-silent
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: HolderSilent
-      Dimensions: *StackDimension
-      Statistic: Maximum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      # One look may come late, and two of them may fall into one minute.
-      EvaluationPeriods: 3
-      DatapointsToAlarm: 2
-      TreatMissingData: ignore
-      AlarmActions: *Notify
-      OKActions: *Notify
-
-  StandbySilentAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub >-
-        A standby node has not reported for three minutes. The service keeps running. Another standby may still be
-        able to take over; if not, NotReadyAlarm goes off. The dashboard names the node. If it is up, run eip-agent
-        status there. If it left for good, run forget.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#a-standby-is-silent
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: StandbySilent
-      Dimensions: *StackDimension
-      Statistic: Maximum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      EvaluationPeriods: 3
-      TreatMissingData: ignore
-      AlarmActions: *Notify
+      AlarmActions: &Notify [!Ref Notices]
       OKActions: *Notify
 
   EventsLostAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub >-
-        A notice could not be put on the event bus, so subscribers missed it. The move itself is not affected. The
-        log line "was not sent" has the whole event, and history has every move.
-        Type: aws lambda invoke --function-name ${Operate} --cli-binary-format raw-in-base64-out --payload '{"verb": "doctor", "cluster": "CLUSTER"}' /dev/stdout
+        An event or a mail could not be sent. A problem is sent again each minute, a move is not. The move itself is
+        not affected. The log line "was not sent" has the whole event, and the history has every move.
+        Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#an-event-was-lost
       Namespace: !Sub EipArbiter/${AWS::StackName}
@@ -797,7 +674,7 @@ Resources:
         The arbitrate function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
         lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
         has no level: search for record.status = "timeout", which means a slow AWS API.
-        Type: aws logs tail ${ArbitrateLogs} --since 15m
+        Type: aws logs tail ${ArbitrateLogs} --since 15m --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#the-arbitrate-function-fails
       Metrics:
@@ -834,10 +711,10 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub >-
-        An event was given up, because its function failed or a notice could not be delivered. The messages in the
+        An event was given up, because its function failed or could not be invoked. The messages in the
         dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
         the next one contains everything again.
-        Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10
+        Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#an-event-was-given-up
       Namespace: AWS/SQS
@@ -862,7 +739,7 @@ Resources:
         Lambda had no capacity for some reports, so failovers may be late. The account's concurrent executions or
         those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
         and ask AWS for a higher quota: a new account has 10.
-        Type: aws lambda get-account-settings
+        Type: aws lambda get-account-settings --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#lambda-is-throttled
       Metrics:
@@ -899,11 +776,11 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub >-
-        A function failed for an event, or an event or a notice was not delivered. The first is the usual case, and
+        A function failed for an event, or an event was not delivered. The first is the usual case, and
         one error is enough (ArbitrateErrorsAlarm needs two minutes of them): search the log of the arbitrate function
         for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
         was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
-        Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName}
+        Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#an-event-was-dropped
       # The sum of what only AWS sees. Unlike the queue's own metric, these do not sleep.
@@ -962,17 +839,6 @@ Resources:
               Dimensions:
                 - {Name: EventBusName, Value: !Ref Bus}
                 - {Name: RuleName, Value: !Select [1, !Split ["|", !Ref ArbitrateNodeReport]]}
-        - Id: notices
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Events
-              MetricName: FailedInvocations
-              Dimensions:
-                - {Name: EventBusName, Value: !Ref Bus}
-                - {Name: RuleName, Value: !Select [1, !Split ["|", !Ref AnnouncedRule]]}
         - Id: states
           ReturnData: false
           MetricStat:
@@ -998,7 +864,7 @@ Resources:
         The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
         neither keep nor get an address. The WARNING lines in the log of the arbitrate function say which node and
         why. The dashboard shows the same reasons.
-        Type: aws logs tail ${ArbitrateLogs} --since 15m --filter-pattern WARNING
+        Type: aws logs tail ${ArbitrateLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#a-nodes-reports-are-rejected
       Namespace: !Sub EipArbiter/${AWS::StackName}
@@ -1026,14 +892,12 @@ Resources:
               "title": "Clusters", "endpoint": "${Widget.Arn}",
               "updateOn": {"refresh": true, "resize": false, "timeRange": false}}},
             {"type": "metric", "x": 0, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Troubles now, each with an alarm", "region": "${AWS::Region}",
+              "title": "Clusters with problems", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Maximum", "period": 60, "yAxis": {"left": {"min": 0}},
               "metrics": [
-                ["EipArbiter/${AWS::StackName}", "NotReady", "Stack", "${AWS::StackName}", {"label": "not ready"}],
-                ["EipArbiter/${AWS::StackName}", "SplitBrain", "Stack", "${AWS::StackName}", {"label": "split-brain"}],
-                ["EipArbiter/${AWS::StackName}", "HolderSilent", "Stack", "${AWS::StackName}", {"label": "silent holder"}],
-                ["EipArbiter/${AWS::StackName}", "StandbySilent", "Stack", "${AWS::StackName}", {"label": "silent standby"}],
-                ["EipArbiter/${AWS::StackName}", "MoveFailed", "Stack", "${AWS::StackName}", {"label": "failed move"}]]}},
+                ["EipArbiter/${AWS::StackName}", "Down", "Stack", "${AWS::StackName}", {"label": "down"}],
+                ["EipArbiter/${AWS::StackName}", "AtRisk", "Stack", "${AWS::StackName}", {"label": "at risk"}],
+                ["EipArbiter/${AWS::StackName}", "Unchecked", "Stack", "${AWS::StackName}", {"label": "not checked"}]]}},
             {"type": "metric", "x": 8, "y": 15, "width": 8, "height": 6, "properties": {
               "title": "Moves, failed moves and refused split-brains", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
@@ -1075,7 +939,7 @@ Outputs:
     Value: !Ref NodePolicy
     Export: {Name: !Sub '${AWS::StackName}-NodePolicyArn'}
   NoticesTopicArn:
-    Description: SNS topic with every notice and every alarm. Subscribe your chat or pager to it
+    Description: SNS topic with a mail for every move and every problem, and with the alarms
     Value: !Ref Notices
   OperatorPolicyArn:
     Description: Managed policy for the people who operate the clusters

@@ -5,7 +5,6 @@ Pure, but that the product is asked whether it takes a value.
 
 from __future__ import annotations
 
-import json
 import math
 import statistics
 from collections.abc import Mapping, Sequence
@@ -154,29 +153,13 @@ def identity(answer: str) -> Row:
 
 def untagged(doctor: Mapping[str, Any]) -> Row:
     """What `doctor` said while the standby's interface had no tag."""
-    told = [c["sentence"] for c in doctor["checks"] if c["check"] == "standby" and not c["ok"]]
+    told = [
+        c["sentence"]
+        for c in doctor["checks"]
+        if c["check"] in ("node", "failover") and not c["ok"]
+    ]
     measured = "; ".join(told) or "nothing: the dry run was allowed"
     return Row("untagged", measured, good("UnauthorizedOperation" in measured))
-
-
-def notice(body: str | None, sentence: str) -> Row:
-    """What came to a subscriber of a notice with this sentence."""
-    if body is None:
-        return Row("notice", "nothing came", "otherwise")
-    text = _json_text(body)
-    measured = "valid JSON, with the sentence" if text and sentence in text else f"came as {body!r}"
-    return Row("notice", measured, good(text is not None and sentence in text))
-
-
-def raw_quote(body: str | None, dead_letter: str | None) -> Row:
-    """What became of a notice with a quote: either of two ends is why the product sends none."""
-    if dead_letter is not None:
-        return Row("raw_quote", f"a dead letter: {dead_letter}", "as expected")
-    if body is None:
-        return Row("raw_quote", "neither a message nor a dead letter", "otherwise")
-    if _json_text(body) is None:
-        return Row("raw_quote", f"not valid JSON: {body!r}", "as expected")
-    return Row("raw_quote", "valid JSON: EventBridge escaped it", "otherwise")
 
 
 def page(html: Any, nodes: Sequence[str]) -> Row:
@@ -219,14 +202,6 @@ def search(found: Mapping[str, float], messages: Sequence[str]) -> Row:
 def good(is_good: bool) -> Verdict:
     """The verdict on what was measured."""
     return "as expected" if is_good else "otherwise"
-
-
-def _json_text(body: str) -> str | None:
-    try:
-        text = json.loads(body)
-    except ValueError:
-        return None
-    return text if isinstance(text, str) else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,8 +45,6 @@ STEPS = (
     Step(("other_stack",), rights.other_stack, 0.1, "tags the address for another stack, briefly"),
     Step(("forged_report", "forged_notice"), rights.forged, 0.1, "puts two forged events"),
     Step(("own_report",), rights.own_report, 0.1, "has a node put an event in its own name"),
-    Step(("notice",), notices.notice, 0.2, "puts an event on the bus"),
-    Step(("raw_quote",), notices.raw_quote, 1, "puts an event with a quote on the bus"),
     Step(("widget",), watching.widget, 0.1, "invokes the widget's function"),
     Step(("alarm",), notices.alarm, 0.2, "sets an alarm of the stack off"),
     Step(("order",), failovers.order, 2, "failover to the standby by the operator's verb"),

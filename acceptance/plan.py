@@ -35,8 +35,8 @@ MADE = (
         0.01,
     ),
     Made("secret: Corosync's key", 1, 0.0006),
-    Made("alarms, 19 metrics of them", 11, 0.0002),
-    Made("custom metrics", 12, 0.0004),
+    Made("alarms, 14 metrics of them", 7, 0.0002),
+    Made("custom metrics", 10, 0.0004),
     Made("dashboard (three of an account are free; else up to 3.00 a month)", 1, 0.0042),
     Made(
         "Lambda, DynamoDB, EventBridge, SNS, SQS, S3, logs, for some thousand calls", 1, once=0.05

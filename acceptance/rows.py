@@ -93,14 +93,7 @@ QUESTIONS: Mapping[str, Question] = {
     "forged_notice": Question("Can an administrator send a notice?", "no: AccessDeniedException"),
     "own_report": Question("Does the bus accept a node's event in its own name?", "yes"),
     "own_notice": Question(
-        "Does the bus accept the functions' notices?", "yes: a move is announced"
-    ),
-    "notice": Question(
-        "Does a notice arrive unchanged, as valid JSON?", "yes, and not as a dead letter"
-    ),
-    "raw_quote": Question(
-        "What happens to a notice with a double quote, which the arbiter never sends?",
-        "EventBridge does not escape it: the text is not valid JSON, or a dead letter",
+        "Do the bus and the topic accept the functions' notices?", "yes: a move is announced"
     ),
     "alarm": Question("Does an alarm reach the SNS topic?", "yes"),
     "widget": Question("Does the dashboard's page answer?", "HTML that names both nodes"),

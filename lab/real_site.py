@@ -118,13 +118,14 @@ def real_site(
         yield install(place)
 
 
-def install(place: Place) -> Site:
+def install(place: Place, **more: str) -> Site:
     """Installs the agents and creates a resource for each address; several make one group.
 
     An overlay address has a second resource after its own: the address on the node itself.
+    `more` are settings of the agent.
     """
     cluster, world = place.cluster, place.world
-    install_agents(place, resources=" ".join(world.resources))
+    install_agents(place, resources=" ".join(world.resources), **more)
     first = cluster.nodes[0]
     cluster.pcs(first, "alert", "create", "id=eip-agent", f"path={ALERT_AGENT}")
     group = ("--group", "service") if len(world.resources) > 1 or world.overlays else ()

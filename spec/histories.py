@@ -26,7 +26,7 @@ _PACEMAKER_RUNS = ("online", "standby", "maintenance", "pending")
 _SAYS = {
     "grant": re.compile(r"(?P<who>\S+) gets \S+ \(.*?\) under term (?P<term>\d+): (?P<why>.*)"),
     "R072": re.compile(r"(?P<who>\S+) keeps .*?, so (?P<whom>\S+)'s claim"),
-    "R999": re.compile(r"the challenge of (?P<who>\S+) is over"),
+    "R999": re.compile(r"the split-brain is over; (?P<who>\S+) keeps"),
     "R020": re.compile(r"order (?P<order>\S+) ends: (?:served by (?P<whom>\S+) )?"),
     "R031": re.compile(
         r"\S+ \(.*?\) is (?:being moved to|on) (?P<who>\S+) under term (?P<term>\d+)"
@@ -43,12 +43,12 @@ _WHY = {
     "R050": re.compile(r"nobody held it"),
     "R060": re.compile(r"EC2 says that (?P<whom>\S+) is"),
     "R061": re.compile(
-        r"(?P<whom>\S+) (?P<gave_up>does not run it|failed it|is unhealthy|says that its Pacemaker)"
+        r"(?P<whom>\S+) (?P<gave_up>does not run it|failed it|is unhealthy|does not run Pacemaker)"
     ),
-    "R070": re.compile(r"(?P<whom>\S+) did not answer"),
+    "R070": re.compile(r"(?P<whom>\S+) stopped reporting"),
     "R071": re.compile(r".*, (?P<whom>\S+) is cut off"),
     "R073": re.compile(r"the rest of its group has left (?P<whom>[^\s;]+)"),
-    "R080": re.compile(r"(?P<whom>\S+) holds it"),
+    "R080": re.compile(r"somebody had moved it away from (?P<whom>[^\s;]+)"),
     BY_HAND: re.compile(r"by hand"),
 }
 _TAGS = {
@@ -92,7 +92,7 @@ class Report:
     def gave_up(self) -> str:
         """How it lets the address go, if it does whatever the node's health is; else empty."""
         if self.pacemaker == "offline":
-            return "says that its Pacemaker"
+            return "does not run Pacemaker"
         return {"stopped": "does not run it", "failed": "failed it"}.get(self.state, "")
 
     @property

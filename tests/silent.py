@@ -6,9 +6,9 @@ from eip_arbiter.arbitrate.announcing import Announcement
 class Silent:
     """An announcer that tells nobody, for an arbiter that has no bus."""
 
-    def announce(self, announcement: Announcement) -> bool:  # noqa: ARG002
+    def announce(self, announcement: Announcement) -> None:
         """Does nothing."""
-        return True
 
-    def send(self) -> None:
-        """Does nothing."""
+    def send(self) -> bool:
+        """Loses nothing."""
+        return True

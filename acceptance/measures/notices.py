@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable
-from typing import Any
 
 from botocore.exceptions import ClientError
 
@@ -13,33 +12,11 @@ from acceptance import judge
 from acceptance.rows import Row
 from acceptance.run import CLUSTER, Run
 
-PLAIN = "acceptance run: 'https://ec2.example/' did not answer, it's being tried again"
-QUOTED = 'acceptance run: "https://ec2.example/" did not answer'
-
-
-def notice(run: Run) -> list[Row]:
-    """A notice as the product writes it."""
-    _announce(run, PLAIN)
-    return [judge.notice(_arrived(run, "acceptance run: 'https"), PLAIN)]
-
-
-def raw_quote(run: Run) -> list[Row]:
-    """A notice with quotes in its sentence: a message, or a dead letter."""
-    before = _dead_letters(run)
-    _announce(run, QUOTED)
-    deadline = time.monotonic() + run.pace.message
-    while time.monotonic() < deadline:
-        body = _arrived(run, "ec2.example/", seconds=0)
-        if body is not None or _dead_letters(run) > before:
-            return [judge.raw_quote(body, None if body is not None else _why(run))]
-        run.sleep(run.pace.look)
-    return [judge.raw_quote(None, None)]
-
 
 def alarm(run: Run) -> list[Row]:
     """An alarm that is told to go off, and to be calm again."""
     cloudwatch = run.account.client("cloudwatch")
-    name = run.stacks.resources(run.names.control)["MoveFailedAlarm"]
+    name = run.stacks.resources(run.names.control)["WatchAlarm"]
     cloudwatch.set_alarm_state(AlarmName=name, StateValue="ALARM", StateReason="acceptance run")
     body = _arrived(run, name)
     measured = "it came" if body else "nothing came"
@@ -47,8 +24,8 @@ def alarm(run: Run) -> list[Row]:
 
 
 def own_notice(run: Run) -> list[Row]:
-    """The notice of the move that was just ordered."""
-    body = _arrived(run, "Address Moved")
+    """The mail about the move that was just ordered; the bus has taken its event before."""
+    body = _arrived(run, f"\neip-arbiter history {CLUSTER} ")
     return [Row("own_notice", "it came" if body else "nothing came", judge.good(bool(body)))]
 
 
@@ -61,24 +38,6 @@ def put_event(run: Run, source: str, kind: str, detail: dict[str, str]) -> str:
     except ClientError as error:
         return error.response["Error"]["Code"]
     return str(answer["Entries"][0].get("ErrorCode", "accepted"))
-
-
-def _announce(run: Run, sentence: str) -> None:
-    """Puts an event on the bus as the product does. The bus's policy has to go for that long."""
-    detail = {"cluster_id": CLUSTER, "resource": "eip", "sentence": sentence}
-
-    def is_taken() -> bool:
-        return put_event(run, "eip-arbiter", "Move Failed", detail) == "accepted"
-
-    if is_taken():
-        return
-    events, bus = run.account.client("events"), run.stacks.outputs(run.names.control)["BusName"]
-    policy = events.describe_event_bus(Name=bus)["Policy"]
-    events.remove_permission(EventBusName=bus, RemoveAllPermissions=True)
-    try:
-        run.pace.until(is_taken, "the bus takes the run's notice", run.pace.ready)
-    finally:
-        events.put_permission(EventBusName=bus, Policy=policy)
 
 
 def queue_url(run: Run) -> str:
@@ -127,23 +86,3 @@ def _within(look: Callable[[], str | None], seconds: float, every: float) -> str
     while (found := look()) is None and time.monotonic() < deadline:
         time.sleep(every)
     return found
-
-
-def _dead_letters(run: Run) -> int:
-    name = "ApproximateNumberOfMessages"
-    found = run.account.client("sqs").get_queue_attributes(
-        QueueUrl=run.stacks.resources(run.names.control)["DeadLetters"], AttributeNames=[name]
-    )
-    return int(found["Attributes"][name])
-
-
-def _why(run: Run) -> str:
-    url = run.stacks.resources(run.names.control)["DeadLetters"]
-    found: Any = run.account.client("sqs").receive_message(
-        QueueUrl=url, MaxNumberOfMessages=10, MessageAttributeNames=["All"], VisibilityTimeout=0
-    )
-    codes = [
-        m.get("MessageAttributes", {}).get("ERROR_CODE", {}).get("StringValue", "no code")
-        for m in found.get("Messages", [])
-    ]
-    return codes[-1] if codes else "no code"

@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
   EIP Arbiter in Slack, by Amazon Q Developer in chat applications (the former AWS Chatbot). Authorize your Slack
-  workspace once in its console first. docs/metrics.md says how to deploy this.
+  workspace once in its console first. docs/events.md says how to deploy this.
 
 Parameters:
   SlackWorkspaceId:
@@ -23,7 +23,7 @@ Parameters:
   RunbookUrl:
     Type: String
     Default: docs/runbook.md
-    AllowedPattern: "[!-~]+"
+    AllowedPattern: "[!#-\\[\\]-~]+"
     Description: Where your people read the runbook
 
 Resources:
@@ -50,26 +50,26 @@ Resources:
             Action: sts:AssumeRole
       ManagedPolicyArns: [!Sub "arn:${AWS::Partition}:iam::aws:policy/CloudWatchReadOnlyAccess"]
 
-  # Amazon Q shows alarms as they are, but a text only in its own format. The notices on the arbiter's topic are lines for
-  # a mail, and it drops them. Therefore this rule sends them again, in that format.
+  # Amazon Q shows alarms as they are, but a text only in its own format. The other messages of the arbiter's topic are
+  # mails, and it drops them. Therefore this rule sends them again, in that format.
   Rule:
     Type: AWS::Events::Rule
     Properties:
       Description: What the EIP Arbiter announces, for Slack
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter]}
+      EventPattern: {source: [eip-arbiter], detail: {quiet: [{exists: false}]}}
       Targets:
         - Id: Slack
           Arn: !Ref Events
           InputTransformer:
             InputPathsMap:
-              kind: $.detail-type
-              cluster: $.detail.cluster_id
               sentence: $.detail.sentence
+              why: $.detail.why
+              command: $.detail.command
               runbook: $.detail.runbook
             InputTemplate: !Sub >-
               {"version": "1.0", "source": "custom", "content": {"textType": "client-markdown",
-              "title": "<kind>: <cluster>", "description": "<sentence>", "nextSteps": ["${RunbookUrl}#<runbook>"]}}
+              "title": "<sentence>", "description": "<why>", "nextSteps": ["`<command>`", "${RunbookUrl}#<runbook>"]}}
 
   Events:
     Type: AWS::SNS::Topic

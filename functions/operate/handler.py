@@ -32,6 +32,7 @@ inspection = Inspection(
     reader=DynamoDbFleet(dynamodb, settings.table_name),
     looks=ec2_of(settings, looks, config=EC2_LOOK_CONFIG),
     region=looks.meta.region_name,
+    options=settings.options,
 )
 
 

@@ -1,4 +1,4 @@
-"""Each minute: carries on what no report carries on, and sees whether a failover would work now."""
+"""Each minute: carries on what no report carries on, and tells people of problems."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ watch = Watch(
     preflight=ec2_of(settings, looks, config=EC2_WATCH_CONFIG),
     memory=DynamoDbFleet(dynamodb, settings.table_name),
     gauges=telemetry.gauges,
+    options=settings.options,
 )
 
 
 def lambda_handler(event: Any, context: object) -> dict[str, int]:  # noqa: ARG001 - Lambda's form
     """Looks once; what the schedule's event says does not matter.
 
-    An AWS error is raised: the next minute looks again, and the readiness alarm takes a minute
-    without a metric for one that is not well.
+    An AWS error is raised: the next minute looks again, and `WatchAlarm` goes off after three.
     """
     return watch.run()

@@ -10,6 +10,7 @@ from eip_arbiter.assembly import now_ms
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_LOOK_CONFIG
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2_zones import Ec2Zones
+from eip_arbiter.fleet.clusters import Judge
 from eip_arbiter.settings import read_settings
 from eip_arbiter.widget.board import Board
 
@@ -17,8 +18,7 @@ settings = read_settings(os.environ)
 board = Board(
     reader=DynamoDbFleet(boto3.client("dynamodb", config=DYNAMODB_CONFIG), settings.table_name),
     zones=Ec2Zones(boto3.client("ec2", config=EC2_LOOK_CONFIG)),
-    policy=settings.policy,
-    clock=now_ms,
+    judge=Judge(settings.policy, now_ms, settings.options),
     operate_arn=os.environ["OPERATE_ARN"],
 )
 

@@ -71,21 +71,12 @@ def test_identity_where_iam_refuses_and_where_nothing_does(
 def test_a_bus_with_a_policy_and_one_without(account: EmbeddedAccount, run: Run) -> None:
     assert [row.verdict for row in rights.forged(run)] == ["otherwise"] * 2
     assert rights.own_report(run)[0].verdict == "as expected"
-    bus = {"Policy": "deny"}
 
-    def answer(operation: str, asked: dict[str, Any]) -> dict[str, Any]:
-        if operation == "DescribeEventBus":
-            return dict(bus)
-        if operation != "PutEvents":
-            bus["Policy"] = asked.get("Policy", "")
-            return {}
-        if bus["Policy"]:
-            raise RefusedError("AccessDeniedException", "an explicit deny")
-        return {"Entries": account.client("events").put_events(**asked)["Entries"]}
+    def answer(_operation: str, _asked: dict[str, Any]) -> dict[str, Any]:
+        raise RefusedError("AccessDeniedException", "an explicit deny")
 
     guarded = with_client(account, "events", answered("events", answer))
-    rows = [*notices.notice(guarded), *rights.forged(guarded)]
-    assert [row.verdict for row in rows] == ["as expected"] * 3
+    assert [row.verdict for row in rights.forged(guarded)] == ["as expected"] * 2
 
 
 def test_the_address_ends_up_tagged_for_the_stack_of_the_run(run: Run) -> None:
@@ -125,7 +116,7 @@ def test_untagged_where_ec2_refuses_and_where_it_does_not(
 def test_an_alarm_that_comes_and_one_that_does_not(account: EmbeddedAccount, run: Run) -> None:
     (row,) = notices.alarm(run)
     assert (row.verdict, row.measured) == ("otherwise", "nothing came")
-    name = run.stacks.resources(run.names.control)["MoveFailedAlarm"]
+    name = run.stacks.resources(run.names.control)["WatchAlarm"]
     shown = account.client("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"]
     assert shown[0]["StateValue"] == "ALARM", "it was told to go off"
     topic = run.stacks.outputs(run.names.control)["NoticesTopicArn"]

@@ -83,19 +83,9 @@ def test_a_node_that_may_speak_for_another_one_is_otherwise() -> None:
 
 
 def test_a_missing_tag_has_to_show_in_the_doctor() -> None:
-    check = {"check": "standby", "ok": False, "sentence": "EC2 would not: UnauthorizedOperation"}
+    check = {"check": "node", "ok": False, "sentence": "EC2 would not: UnauthorizedOperation"}
     assert judge.untagged({"checks": [check]}).verdict == "as expected"
     assert judge.untagged({"checks": [{**check, "ok": True}]}).verdict == "otherwise"
-
-
-def test_a_notice_has_to_be_json_and_a_raw_quote_is_told_as_it_is() -> None:
-    assert judge.notice('"Move Failed, cluster web: it is so"', "it is so").verdict == "as expected"
-    assert judge.notice('"Move Failed, "it" is so"', "it is so").verdict == "otherwise"
-    assert judge.notice(None, "it is so").measured == "nothing came"
-    assert judge.raw_quote('"an "un"escaped text"', None).verdict == "as expected"
-    assert judge.raw_quote(None, "INVALID_JSON").verdict == "as expected"
-    assert judge.raw_quote('"an \\"escaped\\" text"', None).verdict == "otherwise"
-    assert judge.raw_quote(None, None).verdict == "otherwise"
 
 
 def test_a_dry_run_of_a_route_changes_nothing() -> None:

@@ -1,4 +1,4 @@
-"""The schemas of what is announced, their samples, and what the core builds: all three agree."""
+"""The schemas of what is announced and their samples. `tests/alarms` holds real events against them."""
 
 from __future__ import annotations
 
@@ -9,29 +9,22 @@ from typing import Any
 
 import jsonschema
 import pytest
-from builders import N2, NOW, address, going, refused, snapshot, standing_by
+from builders import N2, NOW, address, snapshot
 from eip_arbiter.arbitrate import announcing
-from eip_arbiter.arbitrate.announcing import SOURCE, Announcement
-from eip_arbiter.decision.membership import Membership
+from eip_arbiter.arbitrate.announcing import (
+    ADDRESS_MOVED,
+    HEARTBEAT,
+    PROBLEM_BEGAN,
+    PROBLEM_ENDED,
+    SOURCE,
+)
 from eip_arbiter.decision.snapshot import Phase
 
 EVENTS = Path(__file__).parents[2] / "events"
 SAMPLES = sorted((EVENTS / "announced").glob("*.json"))
 
 GRANTED = address(holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="R070")
-REFUSED = address(answers=refused(N2, NOW))
 MOVED = snapshot(at=replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
-CALM = snapshot()
-BUILT = [
-    announcing.address_moved(MOVED, GRANTED, "eni-00000000000000001", "said"),
-    announcing.split_brain(snapshot(at=REFUSED), REFUSED, "R072", "said", NOW),
-    announcing.move_failed(CALM, GRANTED, "UnauthorizedOperation", "said", NOW),
-    announcing.stranger(
-        replace(CALM, membership=Membership(strangers={N2: "drill"})), address(), N2, NOW
-    ),
-    announcing.holder_silent(CALM, address(), "said", NOW, 58_000),
-    announcing.not_ready(CALM, address(), ("n2 has not reported lately",), "said", NOW),
-]
 
 
 def schema_of(kind: str) -> jsonschema.Draft202012Validator:
@@ -45,13 +38,8 @@ def schema_of(kind: str) -> jsonschema.Draft202012Validator:
     )
 
 
-@pytest.mark.parametrize("built", BUILT, ids=lambda built: built.kind)
-def test_what_the_core_builds_is_what_the_schema_says(built: Announcement) -> None:
-    schema_of(built.kind).validate(json.loads(json.dumps(built.detail)))
-
-
 def test_there_is_one_sample_and_one_schema_of_each_kind() -> None:
-    kinds = sorted(built.kind for built in BUILT)
+    kinds = [ADDRESS_MOVED, HEARTBEAT, PROBLEM_BEGAN, PROBLEM_ENDED]
     assert [json.loads(path.read_text())["detail-type"] for path in SAMPLES] == kinds
     schemas = {path.name for path in EVENTS.glob("*.schema.json")} - {"node-report.schema.json"}
     assert len(schemas) == len(kinds)
@@ -69,7 +57,7 @@ def test_a_sample_holds_and_each_of_its_properties_is_needed(path: Path) -> None
 
 
 def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
-    moved = BUILT[0].detail
+    moved = announcing.address_moved(MOVED, GRANTED, "eni-00000000000000001", "said").detail
     assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2")
     assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
 
@@ -77,15 +65,3 @@ def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
 def test_an_address_that_comes_from_no_node_of_the_cluster_says_so() -> None:
     foreign = announcing.address_moved(MOVED, GRANTED, "eni-99999999999999999", "said")
     assert foreign.detail["from"] is None
-
-
-def test_a_refused_claimant_is_named_even_if_its_instance_goes() -> None:
-    leaving = snapshot(*CALM.nodes.values(), going("stopping", standing_by()), at=REFUSED)
-    said = announcing.split_brain(leaving, REFUSED, "R072", "said", NOW)
-    assert said.detail["claimant"]["node"] == "n2"
-
-
-def test_a_move_that_is_kept_from_people_fits_the_schema() -> None:
-    fourth = announcing.address_moved(MOVED, replace(GRANTED, moves_in_a_row=4), None, "said")
-    assert fourth.detail["quiet"]
-    schema_of(fourth.kind).validate(fourth.detail)

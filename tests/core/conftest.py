@@ -23,6 +23,7 @@ from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.ec2_zones import Ec2Zones
 from eip_arbiter.aws.route_clients import MakeEc2
+from eip_arbiter.fleet.clusters import Judge
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import read_settings
 from eip_arbiter.widget.board import Board
@@ -113,8 +114,7 @@ def board(aws: EmbeddedAws, local: Local) -> Board:
     return Board(
         reader=DynamoDbFleet(local.dynamodb, environment["TABLE_NAME"]),
         zones=Ec2Zones(client(aws, "ec2", EC2_LOOK_CONFIG)),
-        policy=local.arbiter.policy,
-        clock=lambda: local.now_ms,
+        judge=Judge(local.arbiter.policy, lambda: local.now_ms),
         operate_arn=environment["OPERATE_ARN"],
     )
 

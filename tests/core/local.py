@@ -18,8 +18,13 @@ from core.harness import Cluster
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.lookups import Lookups
 from eip_arbiter.assembly import assemble
+from eip_arbiter.aws.announcer import BusAndTopic
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
+from eip_arbiter.settings import read_settings
 from eip_contract.report import NodeReport
 from silent import Silent
 
@@ -131,6 +136,7 @@ class Local:
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
         self.calls = Calls(dynamodb, ec2)
         environment = aws.functions.get("Arbitrate").spec.environment
+        self.settings = read_settings(environment)
         assembled = assemble(
             environment,
             dynamodb=dynamodb,
@@ -153,7 +159,16 @@ class Local:
     def operate(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
         """An operator's request comes in."""
         self.wait(0.1)
-        return operate(self.arbiter, payload, invocation_id)
+        reader = DynamoDbFleet(self.dynamodb, self.settings.table_name)
+        verbs = Inspection(self.arbiter, reader, Ec2(self.ec2)).verbs()
+        return operate(self.arbiter, payload, invocation_id, verbs)
+
+    def announcer(self, aws: EmbeddedAws, **changes: Any) -> BusAndTopic:
+        """The shipped announcer, with clients for the embedded AWS."""
+        settings = replace(self.settings, **changes)
+        made = BusAndTopic(client(aws, "events", EVENTS_CONFIG), settings, self.told)
+        made.sns = client(aws, "sns", EVENTS_CONFIG)
+        return made
 
     def order(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
         """An operator's order comes in, by default `ops-1`."""

@@ -76,12 +76,10 @@ ROUTE_TABLE_TAGS = {
     ),
 }
 METRICS = {
-    "NotReady": "addresses that would not fail over now, and clusters that could not be checked",
-    "SplitBrain": "addresses that two nodes want, or whose nodes do not see each other",
-    "HolderSilent": "addresses whose active node has not reported in time",
-    "StandbySilent": "standby nodes that have not reported in time",
-    "MoveFailed": "addresses that EC2 has not moved in time",
-    "EventsLost": "notices that EventBridge did not accept",
+    "Down": "clusters in which nobody is served",
+    "AtRisk": "clusters in which a failover would not work",
+    "Unchecked": "clusters that the per-minute check could not check",
+    "EventsLost": "events and mails that AWS did not accept",
     "RejectedReports": "reports of nodes that the arbiter rejected",
 }
 """What each metric with the dimension `Stack` counts."""

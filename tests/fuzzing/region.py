@@ -18,7 +18,7 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.intake import Intake
 from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.survey import Read
+from eip_arbiter.fleet.clusters import Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.ports import Association, Surveyed, Tagged

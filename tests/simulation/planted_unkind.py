@@ -190,7 +190,7 @@ def refusals_are_not_remembered() -> list[Patch]:
 
 @mutant
 def split_brain_is_told_each_time() -> list[Patch]:
-    """Each claim against a holder that answers is announced, and a line of the history."""
+    """Each claim against a holder that answers is a line of the history."""
 
     def forgetful(self: Arbiter, snapshot: Snapshot, address: Any, change: Any) -> Snapshot:
         return original(self, snapshot, dataclasses.replace(address, answers={}), change)

@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.arbitrate.announcing import LASTING, Announcement
+from eip_arbiter.arbitrate.announcing import Announcement
 from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.aws.eventbridge_announcer import REPEAT_MS
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.survey import Read
+from eip_arbiter.fleet.clusters import Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.ports import (
     NOTHING_SAID,
@@ -176,28 +175,23 @@ class RegionPorts(Ports):
 
 
 class Notices:
-    """The announcer: what is sent is counted, a lasting condition once as the shipped one does."""
+    """The announcer: what is sent is counted."""
 
     def __init__(self, region: Region) -> None:
         self._region = region
         self._waiting: list[Announcement] = []
-        self._told_at_ms: dict[tuple[str, ...], int] = {}
 
-    def announce(self, announcement: Announcement) -> bool:
+    def announce(self, announcement: Announcement) -> None:
         """Takes one in."""
-        if announcement.kind in LASTING:
-            at_ms = announcement.detail["at_ms"]
-            if at_ms - self._told_at_ms.get(announcement.about, 0) < REPEAT_MS:
-                return False
-            self._told_at_ms[announcement.about] = at_ms
         self._waiting.append(announcement)
-        return True
 
-    def send(self) -> None:
+    def send(self) -> bool:
         """Sends what was taken in."""
         waiting, self._waiting = self._waiting, []
         for one in waiting:
-            self._region.watch.noticed(one.kind, one.detail["cluster_id"], one.detail["resource"])
+            about = one.detail.get("resource") or one.detail.get("key", "")
+            self._region.watch.noticed(one.kind, one.detail.get("cluster_id", ""), about)
+        return True
 
 
 class Preflight(CountedEc2):
@@ -271,6 +265,11 @@ class WatchMemory:
     def newest(self, _cluster_id: str, _limit: int) -> tuple[HistoryEntry, ...]:
         """The watch reads no history."""
         return ()
+
+    def ran(self, at_ms: int) -> int:
+        """Remembers this run, and gives the one before."""
+        before, self._kept["*"] = self._kept.get("*", 0), at_ms
+        return int(before)
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are."""

@@ -9,10 +9,11 @@ from typing import Any
 
 import pytest
 from builders import N1, NOW, POLICY, address, claiming, decided, snapshot, standing_by
-from eip_arbiter.arbitrate.announcing import RUNBOOK, SOURCE, address_moved
+from eip_arbiter.arbitrate.announcing import address_moved
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.decision.outcome import Grant
 from eip_arbiter.decision.transition import apply
+from eip_arbiter.problem import RUNBOOK
 from template.translated import EVENTS, SECTIONS, properties, rule_for, sample
 
 from lab.embedded import patterns
@@ -21,22 +22,14 @@ from lab.embedded import patterns
 @pytest.mark.parametrize(
     "path", sorted((EVENTS / "announced").glob("*.json")), ids=lambda path: path.stem
 )
-def test_every_announcement_goes_to_people_and_none_to_a_function(
-    resources: dict[str, Any], path: Path
-) -> None:
+def test_no_announcement_goes_to_a_function(resources: dict[str, Any], path: Path) -> None:
     event = sample(path)
-    announced = properties(resources, "AnnouncedRule")
-    assert announced["EventBusName"] == {"Ref": "Bus"}
-    assert [target["Arn"] for target in announced["Targets"]] == [{"Ref": "Notices"}]
-    assert patterns.matches(announced["EventPattern"], event)
     # An announcement that came back as a report would be a circle.
     assert not patterns.matches(rule_for(resources, "eip-arbiter.node/")["EventPattern"], event)
 
 
-def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices(
-    resources: dict[str, Any],
-) -> None:
-    pattern, at, notices = properties(resources, "AnnouncedRule")["EventPattern"], address(), []
+def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> None:
+    at, notices = address(), []
     for minute in range(1_440):
         failed, other = (1, 2) if at.holder == N1 else (2, 1)
         now_ms, ago_ms = NOW + 60_000 * minute, -60_000 * minute
@@ -48,21 +41,14 @@ def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices(
         assert isinstance(grant, Grant)
         at = apply(at, grant, POLICY, now_ms)
         detail = address_moved(snapshot(at=at), at, None, grant.sentence).detail
-        if patterns.matches(pattern, {"source": SOURCE, "detail": detail}):
-            notices.append(detail["sentence"])
+        if not detail.get("quiet"):
+            notices.append(detail["why"])
     assert len(notices) == 6
     assert re.findall(r"moved (\d+) times", " ".join(notices)) == ["3", "10", "100", "1000"]
 
 
 def test_a_notice_leads_to_a_section_of_the_runbook() -> None:
     assert set(RUNBOOK.values()) <= SECTIONS
-
-
-def test_a_report_is_no_announcement(resources: dict[str, Any]) -> None:
-    pattern = properties(resources, "AnnouncedRule")["EventPattern"]
-    assert not patterns.matches(
-        pattern, sample(EVENTS / "accepted" / "heartbeat-of-the-holder.json")
-    )
 
 
 def test_the_dashboard_searches_for_metrics_that_are_written(

@@ -38,7 +38,7 @@ class InOrder(click.Group):
 @click.version_option(__version__, prog_name="eip-arbiter")
 @takes.global_options
 def cli() -> None:
-    """See which node holds a floating IP, and move it: EIP Arbiter's clusters.
+    """See which node has a floating IP, and move it: EIP Arbiter's clusters.
 
     Begin with `list`, which has the worst cluster first.
     """
@@ -108,7 +108,7 @@ def history(context: Context, cluster: str | None, limit: int | None) -> None:
 
 @cli.command()
 @takes.cluster_argument
-@click.option("--node", help="The node that would fail; left out: the one that holds an address.")
+@click.option("--node", help="The node that would fail; left out: the active one.")
 @common
 def plan(context: Context, cluster: str | None, node: str | None) -> Exit:
     """What would happen if a node failed now."""
@@ -161,6 +161,22 @@ def resume(context: Context, cluster: str | None, yes: bool, reason: str | None)
     name = context.cluster(cluster)
     context.confirm(f"End the pause of {name}? An address may move now.", yes=yes)
     context.show(context.plane.ask("resume", cluster=name, by=who(), reason=reason))
+
+
+@cli.command()
+@click.argument("problem")
+@click.option(
+    "--days", type=click.IntRange(1, 90), default=1, help="For so long; 1 unless you say."
+)
+@click.option("--until", help="Until a time instead, such as 2026-11-22T23:00:00Z.")
+@click.option("--end", is_flag=True, help="Tell people of it again.")
+@takes.reason_option
+@common
+def silence(context: Context, /, problem: str, days: int, end: bool, **asked: Any) -> None:
+    """Send no alerts for a known problem, such as web/eip/down."""
+    asked |= {"end": end, "minutes": None if end or asked["until"] else days * 24 * 60}
+    cluster = problem.partition("/")[0]
+    context.show(context.plane.ask("silence", cluster=cluster, problem=problem, by=who(), **asked))
 
 
 @cli.command()

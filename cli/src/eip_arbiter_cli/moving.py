@@ -86,7 +86,7 @@ def move(context: Context, /, **options: Any) -> Exit:
 @takes.reason_option
 @common
 def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) -> None:
-    """Take back an order that is not finished."""
+    """Cancel a switchover or failover that is not finished."""
     name = context.cluster(cluster)
     address = _address(context.plane.ask("status", cluster=name), asked["resource"])
     standing, it = address["order"], tables.named(address)
@@ -165,7 +165,7 @@ def _confirmed(
     if options["dry_run"]:
         return None, False
     needs = "--yes" if options["target"] else f"--yes --to {wanted['target']}"
-    context.confirm(f"Order this {verb}?", yes=options["yes"], needs=needs)
+    context.confirm(f"Go on with this {verb}?", yes=options["yes"], needs=needs)
     said = {"force": options["force"], "by": who(), "reason": options["reason"]}
     return wanted | said, before["state"] == "ok"
 
@@ -191,15 +191,17 @@ def _show_plan(
 ) -> None:
     """What is true now and what would happen, above the question."""
     context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
-    for problem in before["needs"]:
-        context.tell(f"Problem: {problem}", tables.COLOURS["warning"])
+    for problem in (each for each in before["problems"] if not each["cause"]):
+        said = f"{problem['sentence']} {problem['why']}"
+        context.tell(said, tables.COLOURS.get(problem["severity"], ""))
     since = f", for {tables.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
     context.tell(f"Now: {tables.named(address)} is on {address['holder'] or 'no node'}{since}.")
     context.tell(f"Then: {would['sentence'].partition('; nothing was done')[0]}.")
     if warning:
         reason = warning.partition("; `--force`")[0]
-        context.tell(f"Forced, although {reason}.", tables.COLOURS["critical"])
-    context.tell("Open TCP connections to the address will break.")
+        context.tell(f"Forced, although {reason}.", tables.COLOURS["down"])
+    if address["state"] != "critical":
+        context.tell("Open TCP connections to the address will break.")
 
 
 def _address(answer: Mapping[str, Any], resource: str | None) -> Mapping[str, Any]:

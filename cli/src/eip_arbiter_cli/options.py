@@ -81,7 +81,7 @@ class Context:
 
     def tell(self, sentence: str, style: str = "") -> None:
         """Says something beside the answer, where no program reads that."""
-        tables.console(stderr=True).print(sentence, markup=False, style=style)
+        tables.console(stderr=True).print(sentence, style=style)
 
     def confirm(self, question: str, *, yes: bool, needs: str = "--yes") -> None:
         """Asks before something moves; `needs` are the options that do it without a question.

@@ -4,38 +4,39 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
 from rich.console import Console, Group, RenderableType
+from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
-COLOURS = {"ok": "green", "warning": "yellow", "critical": "bold red"}
+COLOURS = {"ok": "green", "at risk": "yellow", "down": "bold red"}
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 _PIPED_WIDTH = 1_000
 """Into a pipe or a file a row stays one line, so that `grep` finds all of it."""
-_WHOLE = frozenset({"ADDRESS", "HOLDER", "NODE", "INSTANCE"})
+_WHOLE = frozenset({"ADDRESS", "ACTIVE", "NODE", "INSTANCE"})
 """Columns that are copied into other commands: a narrow terminal breaks the others' lines."""
 
 
 def console(*, stderr: bool = False) -> Console:
     """A console that neither wraps nor colours what another program reads."""
     is_terminal = (sys.stderr if stderr else sys.stdout).isatty()
-    return Console(
-        stderr=stderr, width=None if is_terminal else _PIPED_WIDTH, highlight=False, soft_wrap=False
-    )
+    width = None if is_terminal else _PIPED_WIDTH
+    # What nodes and operators wrote is text, whatever brackets and colons it has.
+    return Console(stderr=stderr, width=width, highlight=False, markup=False, emoji=False)
 
 
 def show(picture: RenderableType) -> None:
     """Prints it; without the blanks at the end of a table's rows where a program reads them."""
     to = console()
     if to.is_terminal:
-        to.print(picture, markup=False)
+        to.print(picture, crop=False)
         return
     with to.capture() as captured:
-        to.print(picture, markup=False)
+        to.print(picture, crop=False)
     sys.stdout.write("".join(f"{line.rstrip()}\n" for line in captured.get().splitlines()))
 
 
@@ -52,35 +53,41 @@ def span(seconds: float) -> str:
 
 def clusters(answer: Mapping[str, Any]) -> RenderableType:
     """`list`: a row for each address, in the arbiter's order, which has the worst first."""
-    table = _table("STATE", "CLUSTER", "ADDRESS", "HOLDER", "SINCE", "FAILOVER", "ATTENTION")
+    table = _table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for cluster in answer["clusters"]:
-        attention = "; ".join(cluster["needs"]) or "-"
-        addresses = cluster["addresses"] or [{}]
-        for i, address in enumerate(addresses):
-            state = address.get("state", cluster["state"])
-            table.add_row(
-                _state(state if len(addresses) > 1 else cluster["state"]),
-                cluster["cluster"],
-                *_held(address),
-                attention if i == 0 else "",
-            )
+        for address in cluster["addresses"] or [{}]:
+            table.add_row(_state(cluster["severity"]), cluster["cluster"], *_held(address))
     left = answer.get("left_out", 0)
-    return Group(table, Text(f"{left} more: --limit shows them")) if left else table
+    more = [Text(f"{left} more: --limit shows them")] if left else []
+    found = [problem for cluster in answer["clusters"] for problem in cluster["problems"]]
+    return Group(*problems([each for each in found if not each["cause"]]), table, *more)
 
 
 def status(answer: Mapping[str, Any]) -> RenderableType:
-    """`status`: what is wrong first, then who holds what, then each node's last report."""
-    troubles, state = answer["needs"], answer["state"]
-    parts: list[RenderableType] = [Text.assemble(f"{answer['cluster']}: ", _state(state))]
-    parts += [Text(f"  {trouble}", style=COLOURS[state]) for trouble in troubles]
-    addresses = _table("ADDRESS", "HOLDER", "SINCE", "FAILOVER", "TERM", "PHASE", "ORDER")
+    """`status`: the problems first, then where each address is, then each node's last report."""
+    addresses = _table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for address in answer["addresses"]:
-        term = f"{address['term']} ({address['granted_by'] or '-'})"
-        addresses.add_row(*_held(address), term, address["phase"], order(address["order"]))
-    nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES", "FAILING")
+        addresses.add_row(*_held(address))
+    nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES")
     for node in answer["nodes"]:
         nodes.add_row(*_node(node))
-    return Group(*parts, Text(), addresses, Text(), nodes)
+    first = problems(answer["problems"]) or [Text(f"{answer['sentence']}\n", style=COLOURS["ok"])]
+    return Group(*first, addresses, Text(), nodes)
+
+
+def problems(found: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
+    """Each cause: the fact, why, what follows from it, and what to type."""
+    parts: list[RenderableType] = []
+    for each in (problem for problem in found if not problem["cause"]):
+        silenced = ", silenced" if each["silenced_until_ms"] else ""
+        about = f" ({each['key']}, for {age(each['since_ms'] or None)}{silenced})"
+        parts.append(Text.assemble((each["sentence"], COLOURS.get(each["severity"], "")), about))
+        # What is down has the reasons of all nodes already.
+        follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "down"]
+        parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
+        # A line that the terminal breaks by itself is pasted as one.
+        parts.append(Segments([Segment(f"  Type: {each['command']}\n\n")]))
+    return parts
 
 
 def _held(address: Mapping[str, Any]) -> list[str]:
@@ -90,7 +97,7 @@ def _held(address: Mapping[str, Any]) -> list[str]:
 
 def _node(node: Mapping[str, Any]) -> list[str]:
     if node["report"] is None:
-        return [node["node"], node["instance"], "-", "never", "-", "-", "-"]
+        return [node["node"], node["instance"], "-", "never", "-", "-"]
     is_silent = node.get("silent")
     last = "unknown, last " if is_silent else ""
     sees = [] if is_silent else sorted(set(node["members"]) - set(node["suspects"]))
@@ -101,7 +108,6 @@ def _node(node: Mapping[str, Any]) -> list[str]:
         f"{span(node['report_age_ms'] / 1000)} ago",
         ", ".join(sees) or "-",
         "; ".join(f"{name} {last}{state}" for name, state in node["resources"].items()) or "-",
-        "; ".join([*node["failing"], *([f"EC2: {node['ec2']}"] if node["ec2"] else [])]) or "-",
     ]
 
 
@@ -120,19 +126,17 @@ def history(answer: Mapping[str, Any]) -> RenderableType:
 
 
 def checks(answer: Mapping[str, Any]) -> RenderableType:
-    """`doctor`: what fails first."""
+    """`doctor`: the problems, then what else was checked."""
     table = _table("RESULT", "CHECK", "FINDING")
-    for check in sorted(answer["checks"], key=lambda check: bool(check["ok"])):
-        result = _state("ok") if check["ok"] else _state("critical", "failed")
+    for check in answer["checks"][len(answer["problems"]) :]:
+        result = _state("ok") if check["ok"] else _state("down", "failed")
         table.add_row(result, check["check"], check["sentence"])
-    return table
+    first = problems(answer["problems"]) or [Text(f"{answer['sentence']}\n")]
+    return Group(*first, table)
 
 
 def plan(answer: Mapping[str, Any]) -> RenderableType:
-    """`plan`: where each address would go, and what speaks against it.
-
-    The answer's `last_look` is up to a minute old, so it may name what is over.
-    """
+    """`plan`: where each address would go, and what speaks against it."""
     table = _table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
     for address in answer["addresses"]:
         stays = address["from"] not in {None, answer["node"]}
@@ -162,8 +166,8 @@ def local(moment: str) -> str:
     return f"{day}{at:%H:%M:%S %Z}"
 
 
-def _state(state: str, word: str = "") -> Text:
-    return Text(word or state, style=COLOURS.get(state, ""))
+def _state(severity: str, word: str = "") -> Text:
+    return Text(word or severity.replace("down", "DOWN"), style=COLOURS.get(severity, ""))
 
 
 def named(address: Mapping[str, Any]) -> str:

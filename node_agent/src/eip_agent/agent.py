@@ -31,6 +31,7 @@ from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
 from eip_agent.remember.memory import Words
+from eip_agent.report.away import Away
 from eip_agent.report.introduction import Introduction
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
@@ -80,7 +81,7 @@ class Agent:
         self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
         set_attribute = partial(attempt, shlex.split(settings.attrd_updater))
         self._introduction = Introduction(settings, set_attribute, say)
-        self._health = Health(settings, say)
+        self._health, self._away = Health(settings, say), Away(self._board, settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(
             self._board,
@@ -136,6 +137,7 @@ class Agent:
             (self._health.step, never),
             (self._outlook.step, board.outlook_wake),
             (self._keeper.step, never),
+            *([(self._away.step, never)] if self._settings.away_command else []),
         ):
             threading.Thread(target=_repeat, args=(step, wake), daemon=True).start()
 

@@ -122,6 +122,7 @@ class Settings:
     attrd_updater: str = _checked("attrd_updater", _is_command, _A_COMMAND)
     crm_node: str = _checked("crm_node", _is_command, _A_COMMAND)
     systemctl: str = _checked("systemctl", _is_command, _A_COMMAND)
+    away_command: str = _checked("", _is_command, _A_COMMAND)
     metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
 

@@ -13,7 +13,7 @@ from eip_arbiter.assembly import now_ms
 from eip_arbiter.aws import dynamodb_fleet
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.fleet.survey import survey
+from eip_arbiter.fleet.clusters import survey
 from eip_arbiter.operate.listing import USUAL_CLUSTERS
 
 from lab.embedded.cloud import EmbeddedAws

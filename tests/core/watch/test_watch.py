@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 from core.harness import Cluster
-from core.local import CrashedHere, Local
+from core.local import Local
 from core.observed import lines, metrics
-from core.watch.watched import Heard, Watched
-from eip_arbiter.arbitrate.announcing import Announcement
+from core.watch.watched import CALM, Forgetful, Watched
 from eip_arbiter.aws.dynamodb_fleet import CLUSTERS_PER_READ
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Ec2Word, Seen, Unready
-from eip_arbiter.watch.levels import levels as calm_levels
+from eip_arbiter.looks import Ec2Word, Episode, Seen
+from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.problem import Problem
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -36,14 +35,14 @@ class TestTheRealFunction:
         made = [call.operation for call in cluster.calls(since, "Watch")]
         assert made.count("DescribeAddresses") == 1
         assert made.count("DescribeInstances") == 1
-        assert made.count("GetItem") == 2
+        assert made.count("GetItem") == made.count("PutItem") == made.count("PutEvents") == 1
         assert made.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
-        assert "PutItem" not in made
+        assert "UpdateItem" not in made
         dry_runs = [c for c in cluster.calls(since, "Watch") if c.operation == "AssociateAddress"]
         assert dry_runs
         assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
         assert cluster.moves(since) == []
-        levels = [(name, "Stack", "eip-arbiter", 0) for name in calm_levels()]
+        levels = [(name, "Stack", "eip-arbiter", 0) for name in CALM]
         assert metrics(looked) == levels
         assert lines(looked) == []
 
@@ -59,11 +58,11 @@ class TestTheRealFunction:
         assert target["Arn"] == watch
         assert aws.functions.refusal(watch, "events.amazonaws.com", rule["Arn"]) is None
 
-    def test_an_aws_error_fails_the_run_and_writes_no_metric(self, aws: EmbeddedAws) -> None:
+    def test_an_aws_error_fails_the_run_and_counts(self, aws: EmbeddedAws) -> None:
         aws.faults.set("error", principal="Watch", operation="DescribeAddresses", status=500)
         looked = aws.invoke("Watch", {})
         assert looked.error is not None
-        assert metrics(looked) == []
+        assert [value > 0 for name, *_, value in metrics(looked) if name == "Unchecked"] == [True]
 
 
 @pytest.mark.long
@@ -74,85 +73,30 @@ class TestReadiness:
         watched.calm()
         before = watched.cluster.item()
         assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-        assert watched.gauges == [calm_levels()]
+        assert watched.gauges == [CALM]
         assert watched.seen == Seen()
         assert watched.cluster.item() == before
         assert watched.heard.said == []
 
-    def test_a_problem_is_told_at_the_second_look_once_and_its_end_is_logged(
+    def test_a_problem_is_told_to_people_and_the_history_when_it_lasts_and_when_it_ends(
         self, watched: Watched
     ) -> None:
-        for _ in range(3):
+        for _ in range(4):
+            watched.local.wait(60)
             watched.calm(failing=("disk full",))
-            assert watched.look(1) == {"clusters": 1, "not_ready": 1}
-        (told,) = watched.heard.said
-        assert told.kind == "Not Ready"
-        assert told.detail["problems"] == ["n2 is unhealthy (disk full)"]
-        assert told.detail["sentence"] == (
-            f"a failover of {watched.cluster.public_ip} (eip) would not work now: "
-            "n2 is unhealthy (disk full)"
-        )
+            assert watched.look(0) == {"clusters": 1, "not_ready": 1}
+        assert watched.gauges[-1] == {**CALM, "AtRisk": 1}
         watched.calm()
         watched.look(1)
-        assert "would work again" in str(watched.local.told)
+        assert watched.heard.kinds == ["Problem Began", "Problem Ended"]
+        began, ended = (line["sentence"]["S"] for line in watched.cluster.history("note"))
+        fact = f"{watched.cluster.id} is at risk: n2 cannot take over."
+        assert began == f"problem: {fact} n2 is unhealthy: its agent reports “disk full”."
+        assert ended.startswith(f"problem: Resolved: {fact}")
+        watched.local.wait(3_600)
+        watched.calm()
+        watched.look(1)
         assert watched.seen == Seen()
-
-    @pytest.mark.parametrize(
-        ("word", "says", "why"),
-        [
-            (
-                {"could_run": False, "next_node": "", "why_not": "eip is not managed"},
-                "a failover of {} (eip) would not work now",
-                "n2 could not run eip, says its Pacemaker: eip is not managed",
-            ),
-            (
-                {"could_run": None, "next_node": None},
-                "nobody knows whether a failover of {} (eip) would work now",
-                "n2 has not said whether its Pacemaker could run eip",
-            ),
-        ],
-    )
-    def test_what_pacemaker_would_not_do_or_nobody_knows_counts(
-        self, watched: Watched, word: dict[str, Any], says: str, why: str
-    ) -> None:
-        for _ in range(2):
-            watched.calm(**word)
-            assert watched.look(1) == {"clusters": 1, "not_ready": 1}
-        (told,) = watched.heard.said
-        it = says.format(watched.cluster.public_ip)
-        assert told.detail["sentence"] == f"{it}: {why}"
-
-    def test_a_pause_is_told_as_what_it_is_since_orders_are_excepted(
-        self, watched: Watched
-    ) -> None:
-        pause = {"verb": "pause", "cluster": watched.cluster.id, "minutes": 60}
-        watched.local.operate(pause)
-        for _ in range(2):
-            watched.calm()
-            assert watched.look(1)["not_ready"] == 1
-        (told,) = watched.heard.said
-        assert told.kind == "Not Ready"
-        assert told.detail["sentence"] == (
-            f"{watched.cluster.public_ip} (eip) would not fail over by itself now, an order still "
-            f"works: {watched.cluster.id} is paused"
-        )
-
-    def test_what_gets_worse_is_told_again(self, watched: Watched) -> None:
-        watched.local.operate({"verb": "pause", "cluster": watched.cluster.id, "minutes": 60})
-        for failing in ((), (), ("disk full",), ("disk full",), ("disk full",)):
-            watched.calm(failing=failing)
-            watched.look(1)
-        paused, worse = watched.heard.said
-        assert "an order still works" in paused.detail["sentence"]
-        assert "a failover of" in worse.detail["sentence"]
-        assert "n2 is unhealthy (disk full)" in worse.detail["problems"]
-
-    def test_a_problem_of_one_look_is_not_told(self, watched: Watched) -> None:
-        watched.calm(failing=("disk full",))
-        watched.look(1)
-        watched.calm()
-        watched.look(1)
-        assert watched.heard.said == []
 
     def test_what_ec2_would_refuse_is_found_before_it_is_needed(
         self, aws: EmbeddedAws, watched: Watched
@@ -166,10 +110,9 @@ class TestReadiness:
         )
         watched.calm()
         watched.look(1)
-        assert watched.problems == "EC2 would not move it to n2: UnauthorizedOperation"
-        word = watched.seen.ec2["eip"]
-        assert word.refusals == {watched.cluster.instance("n2"): watched.problems}
-        assert (word.at_ms, word.drift) == (watched.local.now_ms, ())
+        assert (
+            watched.problems == "n2 would be refused by EC2: a dry run gave UnauthorizedOperation."
+        )
 
     def test_ec2s_refusal_stands_until_ec2_is_asked_again(
         self, aws: EmbeddedAws, watched: Watched
@@ -182,11 +125,11 @@ class TestReadiness:
         watched.calm(failing=("disk full",))
         watched.look(1)
         word = watched.seen.ec2["eip"]
-        assert (word.refusals, word.asked_ms) == (asked.refusals, asked.asked_ms)
+        assert word.refusals == asked.refusals
         fault.clear()
         watched.calm()
         watched.look(1)
-        assert watched.seen == Seen()
+        assert watched.seen.ec2 == {}
 
     def test_an_interface_that_is_gone_is_replaced_by_the_one_that_ec2_describes(
         self, watched: Watched
@@ -228,9 +171,9 @@ class TestReadiness:
         watched.look(1)
         interface = watched.cluster.world.nodes["n2"].interface_id
         assert watched.problems == (
-            f"EC2 has {watched.cluster.public_ip} at {interface}, not at n1 (drift)"
+            f"Somebody moved {watched.cluster.public_ip} away from n1: "
+            f"EC2 had it on {interface} 0 s ago."
         )
-        assert watched.seen.ec2["eip"].drift == (watched.problems,)
 
     def test_an_address_that_lost_its_tag_is_still_looked_at(
         self, aws: EmbeddedAws, watched: Watched
@@ -244,65 +187,47 @@ class TestReadiness:
         watched.calm()
         watched.look(1)
         assert watched.problems.startswith(
-            f"EC2 has no {watched.cluster.public_ip} that is tagged for {watched.cluster.id}"
+            f"{watched.cluster.public_ip} has lost its tag eip-arbiter:cluster"
         )
 
 
 @pytest.mark.long
-class TestSilence:
-    def test_of_the_holder_is_told_once_and_counted_each_minute(self, watched: Watched) -> None:
-        for _ in range(3):
-            watched.local.hear(watched.cluster.stands_by("n2"))
+class TestWhileAwsFails:
+    def test_what_was_not_sent_is_told_by_the_next_look(
+        self, aws: EmbeddedAws, watched: Watched
+    ) -> None:
+        arbiter = replace(watched.local.arbiter, announcer=watched.local.announcer(aws))
+        watched.watch = replace(watched.watch, arbiter=arbiter)
+        for operation in ("PutEvents", "Publish"):
+            aws.faults.set("error", principal="local", operation=operation, status=400)
             watched.look()
-        silent = [said for said in watched.heard.said if said.kind == "Holder Silent"]
-        assert len(silent) == 1
-        assert silent[0].detail["silent_for_ms"] >= 60_000
-        assert (
-            silent[0]
-            .detail["sentence"]
-            .startswith(
-                f"n1 holds {watched.cluster.public_ip} (eip) and has not reported in time; no other"
-            )
-        )
-        assert [gauges["HolderSilent"] for gauges in watched.gauges] == [1, 1, 1]
-        assert watched.cluster.holder == "n1", "silence alone moves nothing"
-
-    def test_is_counted_beside_a_claim_too(self, watched: Watched) -> None:
-        watched.local.operate({"verb": "pause", "cluster": watched.cluster.id, "minutes": 60})
-        watched.local.wait(60)
-        watched.local.hear(watched.cluster.claims("n2"))
-        watched.look(1)
-        assert watched.gauges[-1]["HolderSilent"] == 1
-        (silent,) = [said for said in watched.heard.said if said.kind == "Holder Silent"]
-        assert silent.detail["sentence"].endswith("n2 claims it")
-
-    def test_that_ended_and_begins_again_is_told_again(self, watched: Watched) -> None:
+            assert not any(each.told for each in watched.seen.episodes.values())
+            aws.faults.clear()
         watched.look()
+        assert watched.seen.episodes[f"{watched.cluster.id}/eip/down"].told == "down"
+
+    def test_people_hear_of_an_outage_while_ec2_does_not_answer(
+        self, aws: EmbeddedAws, watched: Watched
+    ) -> None:
         watched.calm()
         watched.look(1)
-        assert watched.seen.silent_since_ms == {}
-        watched.look()
-        assert watched.heard.kinds.count("Holder Silent") == 2
+        aws.faults.set("error", principal="local", service="ec2", status=400)
+        with pytest.raises(MoveFailedError):
+            watched.look()
+        assert [each.detail["severity"] for each in watched.heard.said] == ["down"]
+        assert watched.gauges[-1] == {**CALM, "Down": 1, "Unchecked": 1}
 
-    def test_that_is_left_out_is_told_by_a_later_look_while_it_lasts(
-        self, watched: Watched
+    def test_after_an_outage_of_its_own_the_arbiter_says_so_and_blames_no_node(
+        self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        class ToldLately(Heard):
-            def announce(self, announcement: Announcement) -> bool:
-                return super().announce(announcement) and len(self.said) > 4
-
-        heard = ToldLately()
-        arbiter = replace(watched.local.arbiter, announcer=heard)
-        watched.watch = replace(watched.watch, arbiter=arbiter)
-        assert [watched.look()["not_ready"] for _ in range(8)] == [1] * 8
-        assert (heard.kinds.count("Holder Silent"), heard.kinds.count("Not Ready")) == (4, 2)
-
-    def test_of_a_standby_is_a_matter_of_readiness(self, watched: Watched) -> None:
-        watched.local.wait(60)
-        watched.local.hear(watched.cluster.runs("n1"))
-        watched.look(1)
-        assert watched.seen.silent_since_ms == {}
-        assert watched.problems == "n2 has not reported lately"
+        monkeypatch.setattr(Forgetful, "ran", DynamoDbMemory.ran)
+        watched.watch.memory.ran(watched.local.now_ms)
+        watched.look(240)
+        assert watched.heard.said == []
+        (line,) = watched.cluster.history("note")
+        assert line["sentence"]["S"] == "problem: The control plane was away for up to 4 min."
+        watched.look()
+        assert watched.heard.kinds == ["Problem Began"]
 
 
 @pytest.mark.long
@@ -326,47 +251,24 @@ class TestWithoutReports:
         local.hear(cluster.claims("n2", lost=()))
         watched.look()
         watched.look()
-        assert watched.heard.kinds.count("Move Failed") == 3
+        (told,) = watched.heard.said
+        assert told.detail["severity"] == "down"
         assert cluster.address.phase is Phase.MOVING
 
 
-def test_a_run_that_dies_after_it_told_tells_again_and_loses_nothing(watched: Watched) -> None:
-    watched.calm(failing=("disk full",))
-    watched.look(1)
-    watched.calm(failing=("disk full",))
-    watched.local.calls.made.clear()
-    watched.local.calls.crash_after = 4
-    with pytest.raises(CrashedHere):
-        watched.look(1)
-    watched.local.calls.crash_after = None
-    watched.look(1)
-    assert "Not Ready" in watched.heard.kinds
-    assert watched.seen.unready["eip"].told
-
-
 def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
-    word = Ec2Word(3, ("c",), {"i-0aaaaaaaaaaaaaaa1": "d"})
-    seen = Seen({"eip": 1}, {"vip": Unready(2, told=True, problems=("a", "b"))}, {"eip": word})
+    word = Ec2Word(3, "c", refusals={"i-0aaaaaaaaaaaaaaa1": "d"})
+    problem = Problem("web", "eip", "down", "down", "“a”", request={"verb": "resume"})
+    seen = Seen({"eip": word}, ("b",), {problem.key: Episode(problem, 1, "down", 2, 3)})
     memory = DynamoDbMemory(watched.local.dynamodb, watched.cluster.table_name)
     memory.keep_seen(watched.cluster.id, seen)
     assert memory.seen(watched.cluster.id) == seen
+    memory.silence(watched.cluster.id, {"a": 5, "b": 6})
+    memory.silence(watched.cluster.id, {"a": 0})
+    memory.keep_seen(watched.cluster.id, seen)
+    assert memory.seen(watched.cluster.id) == replace(seen, silences={"b": 6})
     assert memory.seen("nobody") == Seen()
     known = memory.clusters()
     memory.keep_clusters(known | {"a", "b"})
     assert memory.clusters() == known | {"a", "b"}
     memory.keep_clusters(known)
-
-
-def test_what_the_last_cluster_looked_at_gave_reason_to_say_is_sent(watched: Watched) -> None:
-    class Sends(Heard):
-        sent: tuple[str, ...] = ()
-
-        def send(self) -> None:
-            self.sent = (*self.sent, *self.kinds)
-            self.said.clear()
-
-    sends = Sends()
-    arbiter = replace(watched.local.arbiter, announcer=sends)
-    watched.watch = replace(watched.watch, arbiter=arbiter)
-    watched.look()
-    assert sends.sent == ("Holder Silent",)

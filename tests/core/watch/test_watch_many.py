@@ -66,14 +66,13 @@ def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     snapshot = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
     case = Case(snapshot, snapshot.addresses["eip"], policy, now)
-    refusing = Rehearsals(cast("Any", Ec2()))
-    refusals, asked_ms = refusing.refusals(case, None)
-    assert (list(refusals), asked_ms) == ([watched.cluster.instance("n2")], now)
+    found, refusing = watched.watch.preflight.surveyed(), Rehearsals(cast("Any", Ec2()))
+    word = refusing.look(case, found, None)
+    assert word == Ec2Word(now, refusals={watched.cluster.instance("n2"): "UnauthorizedOperation"})
     assert refusing.left == PER_MINUTE - 1
-    before = Ec2Word(now, (), refusals, now - 60_000)
     throttled = Rehearsals(cast("Any", Ec2("RequestLimitExceeded")))
     for _ in range(2):
-        assert throttled.refusals(case, before) == (refusals, now - 60_000)
+        assert throttled.look(case, found, word) == word
     assert throttled.ec2.asked == 1  # type: ignore[attr-defined]
 
 
@@ -90,7 +89,7 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
     watched.local.calls.made.clear()
     assert watched.look(1)["clusters"] == 1
     reads = [call for call in watched.local.calls.made if call.endswith("GetItem")]
-    assert reads == ["GetItem", "BatchGetItem"], "what the probe saw, and all clusters"
+    assert reads == ["BatchGetItem"]
 
 
 def test_where_many_cannot_be_read_at_once_each_is_read_by_itself(
@@ -111,9 +110,6 @@ def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
     watched.watch.memory.keep_clusters(frozenset({"0-broken", watched.cluster.id}))
     with pytest.raises(KeyError):
         watched.look()
-    levels = watched.gauges[-1]
-    assert levels["NotReady"] == 2, "of what could not be looked at nobody can say that it is ready"
-    assert levels["HolderSilent"] == 1
-    assert "SplitBrain" not in levels, "nor that it has no split-brain"
-    assert "0-broken could not be looked at" in str(watched.local.told)
-    assert watched.seen.silent_since_ms, "the other one was looked at"
+    assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
+    assert "0-broken was not checked" in str(watched.local.told)
+    assert watched.heard.kinds == ["Problem Began"], "of the other one"

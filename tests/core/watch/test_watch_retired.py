@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from core.watch.watched import Watched
-from eip_arbiter.watch.levels import levels
+from core.watch.watched import CALM, Watched
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
@@ -49,12 +48,11 @@ def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forg
     for _ in range(2):
         assert untagged.look() == {"clusters": 1, "not_ready": 1}
     assert untagged.look(HOUR) == {"clusters": 1, "not_ready": 0}
-    said = f"{untagged.cluster.public_ip} (eip) is retired: EC2 has no tag of {untagged.cluster.id}"
-    assert str(untagged.local.told).count(said) == 1
-    assert untagged.gauges[-1] == levels()
+    assert untagged.heard.kinds == ["Problem Began", "Problem Ended"]
+    assert untagged.gauges[-1] == CALM
     assert untagged.watch.memory.clusters() == frozenset()
     assert untagged.look() == {"clusters": 0, "not_ready": 0}
-    assert untagged.gauges[-1] == levels()
+    assert untagged.gauges[-1] == CALM
 
 
 def test_it_is_back_as_soon_as_its_address_is_tagged_again(
@@ -73,7 +71,7 @@ def test_an_address_whose_resource_was_deleted_is_retired_while_its_nodes_go_on(
     untagged.look()
     without_the_resource(untagged)
     assert untagged.look(1)["not_ready"] == 0
-    assert "is retired" in str(untagged.local.told)
+    assert untagged.watch.memory.clusters() == frozenset()
 
 
 def test_a_tag_that_was_lost_by_mistake_stays_an_alarm(untagged: Watched) -> None:

@@ -8,29 +8,31 @@ from typing import Any
 
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.arbitrate.announcing import HEARTBEAT, Announcement
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.fleet.clusters import FleetReader
 from eip_arbiter.looks import Seen
 from eip_arbiter.ports import Surveyed
 from eip_arbiter.watch.watching import Watch
 
+CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
+
 
 class Heard:
-    """An announcer that keeps what it is given."""
+    """An announcer that keeps what it is given, but for heartbeats."""
 
     def __init__(self) -> None:
         self.said: list[Announcement] = []
 
-    def announce(self, announcement: Announcement) -> bool:
-        self.said.append(announcement)
-        return True
+    def announce(self, announcement: Announcement) -> None:
+        if announcement.kind != HEARTBEAT:
+            self.said.append(announcement)
 
-    def send(self) -> None:
-        pass
+    def send(self) -> bool:
+        return True
 
     @property
     def kinds(self) -> list[str]:
@@ -61,6 +63,10 @@ class Forgetful(DynamoDbFleet):
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         self.kept = cluster_ids
+
+    def ran(self, at_ms: int) -> int:  # noqa: ARG002
+        """Tests let hours pass between two looks, and mean no outage by that."""
+        return 0
 
 
 class Watched:
@@ -93,8 +99,9 @@ class Watched:
 
     @property
     def problems(self) -> str:
-        found = self.seen.unready.get("eip")
-        return "; ".join(found.problems) if found else ""
+        """The reasons of all that the last look found."""
+        episodes = self.seen.episodes.values()
+        return " ".join(each.problem.why for each in episodes if not each.gone_ms)
 
 
 def writable(memory: FleetReader) -> DynamoDbMemory:

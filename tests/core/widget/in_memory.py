@@ -9,8 +9,8 @@ from typing import Any
 
 from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
 from eip_arbiter.decision.snapshot import HistoryEntry, Node, Order
-from eip_arbiter.fleet.survey import Read
-from eip_arbiter.looks import Outside, Seen, Unready
+from eip_arbiter.fleet.clusters import Judge, Read
+from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.widget.board import Board
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
@@ -51,8 +51,7 @@ def board(clusters: Clusters) -> Board:
     return Board(
         reader=clusters,
         zones=clusters,
-        policy=POLICY,
-        clock=lambda: NOW,
+        judge=Judge(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
         operate_arn=f"{ARN}-Operate",
     )
 
@@ -71,8 +70,19 @@ def cluster(name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **chan
     """A cluster by its name; `at` are changes of its address, all others of the cluster."""
     number = sum(name.encode()) % 250
     where = {"changed_at_ms": NOW - 3 * DAY_MS, "public_ip": f"203.0.113.{number}", **(at or {})}
-    made = snapshot(*(nodes or (runs(), waits())), at=address(**where))
+    made = snapshot(
+        *(_showing(n, where["public_ip"]) for n in nodes or (runs(), waits())), at=address(**where)
+    )
     return Read(name, replace(made, cluster_id=name, **changes))
+
+
+def _showing(node: Node, public_ip: Any) -> Node:
+    report = node.report
+    return (
+        replace(node, report=replace(report, public_ips=(public_ip,)))
+        if report and report.public_ips
+        else node
+    )
 
 
 def ill() -> list[Read]:
@@ -80,7 +90,11 @@ def ill() -> list[Read]:
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
     order = Order("ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6)
-    unready = Unready(NOW - 4 * HOUR_MS, told=True, problems=())
+    banned = {
+        "could_run": False,
+        "next_node": "",
+        "why_not": "constraint cli-ban-eip keeps eip off",
+    }
     return [
         cluster(
             "payments",
@@ -88,17 +102,16 @@ def ill() -> list[Read]:
             waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
             at={"answers": refused(N2, NOW - 93_000)},
         ),
-        cluster("mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",))),
-        replace(
-            cluster("search", runs(), waits(failing=("/srv is read-only",))),
-            seen=Seen(unready={"eip": unready}),
+        cluster(
+            "mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",), **banned)
         ),
+        cluster("search", runs(), waits(failing=("/srv is read-only",))),
         cluster(
             "wiki",
             runs(),
             waits(),
             paused_until_ms=NOW + HOUR_MS,
-            paused_by="by alice: kernel update",
+            paused_by="by alice: “kernel update”",
         ),
         cluster(
             "chat",
@@ -142,16 +155,16 @@ def moved() -> Clusters:
         holding(1, ago_ms=NOW - at_ms + 3_940),
         standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
     )
-    sentence = "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.1 s"
+    sentence = "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
     lines = (
         HistoryEntry("web", 41, "eip", 8, at_ms, "grant", f"R070: {sentence}", known),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "note",
-            "resume: web is decided by the rules again (by alice)", "",
+            "resume: web fails over automatically again (by alice)", "",
         ),
         HistoryEntry(
             "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "note",
-            "pause: web is paused for 60 min: nothing moves but by order (by alice: kernel update)",
+            "pause: web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
             "",
         ),
     )  # fmt: skip

@@ -23,12 +23,12 @@ from core.widget.in_memory import (
     waits,
     well,
 )
+from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.survey import Read
+from eip_arbiter.fleet.clusters import Read
 from eip_arbiter.ports import StoreUnansweredError
-from eip_arbiter.widget.markup import prose
-from eip_arbiter.widget.nodes import labels as labels_of_nodes
 from eip_arbiter.widget.overview import FEW, MOST_ROWS
+from eip_arbiter.widget.picture import labels as labels_of_nodes
 from eip_arbiter.widget.style import STYLE
 from eip_contract.fields import NAME
 from hypothesis import given, settings
@@ -96,10 +96,10 @@ def test_every_action_stands_right_behind_its_own_button(name: str) -> None:
 
 def test_the_fleet_begins_with_its_totals_and_the_worst() -> None:
     said = text(PAGES["the fleet"])
-    assert said.startswith("300 clusters 2 critical 3 with a warning 295 ok as of 2026-11-22 13:00")
+    assert said.startswith("300 clusters 1 down 2 at risk 2 note 295 ok as of 2026-11-22 13:00")
     order = [label for label in labels(PAGES["the fleet"]) if "-" not in label]
     assert order == ["mail", "payments", "search", "chat", "wiki"]
-    assert "n2 is unhealthy (/srv is read-only)" in said
+    assert "n2 is unhealthy: its agent reports “/srv is read-only”" in said
     assert "295 clusters are ok" in said
 
 
@@ -153,7 +153,7 @@ def test_the_only_cluster_is_shown_at_once_and_others_have_a_way_back() -> None:
 def test_a_refresh_of_the_dashboard_stays_on_the_page_that_is_open() -> None:
     clusters = fleet(*ill())
     fields = page(clusters, "mail").fields()
-    assert "is silent" in text(page(clusters, forms={"all": fields}))
+    assert "DOWN: nobody serves mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
     html = board(clusters).show({**back, "widgetContext": {"forms": {"all": fields}}}, ARN)
     assert "5 clusters" in text(cleaned(html))
@@ -161,7 +161,7 @@ def test_a_refresh_of_the_dashboard_stays_on_the_page_that_is_open() -> None:
 
 def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
     offered = actions(PAGES["one cluster"])
-    assert list(offered) == ["Look again", "Pause for 1 hour", "Switch over to n1"]
+    assert list(offered) == ["Refresh", "Pause for 1 hour", "Switch over to n1"]
     switchover, question = offered["Switch over to n1"]
     assert switchover == {
         "verb": "switchover",
@@ -175,32 +175,43 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
     }
     assert NAME.match(switchover["request_id"])
     assert question.startswith(
-        "Switch 203.0.113.10 (eip) over from n2 to n1? Now: n2 has it, address is in place; "
-        "a failover would work now."
+        "Switch over to n1? web is ok: n2 serves it, and a failover would work."
     )
 
 
-def test_what_stands_says_who_wanted_it_until_when_and_how_to_end_it() -> None:
-    accepted = "order ops-1 is accepted: 203.0.113.166 (eip) from n1 to n2 (by bob: n1 is slow)"
-    line = HistoryEntry("web", 1, "eip", 7, NOW - 9_000, "note", f"failover: {accepted}", "")
-    chat = page(fleet(*ill(), lines={"chat": (line,)}), "chat")
-    assert "Order ops-1: 203.0.113.166 to n2, given 9 s ago by bob: n1 is slow. It" in text(chat)
-    assert actions(chat)["Cancel the order"][0]["order"] == "ops-1"
-    wiki = PAGES["wiki"]
-    assert "Paused until 14:00 UTC by alice: kernel update." in text(wiki)
+def test_a_move_and_a_pause_are_told_as_such_and_can_be_ended() -> None:
+    chat, wiki = PAGES["chat"], PAGES["wiki"]
+    assert "chat: the service is being moved to n2, as an operator asked. For 9 s." in text(chat)
+    assert actions(chat)["Cancel the move"][0]["verb"] == "cancel"
+    assert "paused until 14:00 UTC. Paused by alice: “kernel update”." in text(wiki)
     assert actions(wiki)["Resume now"][0]["verb"] == "resume"
     assert "Pause for 1 hour" not in labels(wiki)
+
+
+def test_a_cluster_that_is_down_offers_the_cure_and_says_what_that_does() -> None:
+    offered = actions(PAGES["mail"])
+    assert list(offered)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]
+    request, question = offered["Force a failover to n2"]
+    assert (request["verb"], request["target"], request["force"]) == ("failover", "n2", True)
+    assert "lifts the bans, failures and standby of n2, and starts the service" in question
+    (typed,) = [node.content() for node in PAGES["mail"].root.walk() if node.tag == "code"]
+    assert typed.startswith("eip-arbiter failover mail --to n2 --force --stack ")
 
 
 def test_the_last_move_is_told_by_its_stages() -> None:
     steps = [node.content() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
     assert steps[:5] == [
-        "2026-11-22 12:28:56 UTClast word of n1",
-        "+3.9 sn2 claims it",
-        "+40 msgranted by R070",
-        "+31 msEC2 has moved it",
-        "+99 msn2 runs eip",
+        "2026-11-22 12:28:56 UTClast report of n1",
+        "+3.90 sn2 asked for the address",
+        "+0.04 sdecided",
+        "+0.03 sEC2 moved it",
+        "+0.10 sn2 runs eip",
     ]
+
+
+def test_a_copy_with_the_holders_name_does_not_take_that_name_from_it() -> None:
+    read = cluster("web", runs(), waits(3, node_name="n1"), membership=Membership((N1,)))
+    assert "n1" in text(page(fleet(read, *well(1)))).split()
 
 
 def picture(clusters: Clusters, wanted: str = "") -> str:
@@ -210,13 +221,11 @@ def picture(clusters: Clusters, wanted: str = "") -> str:
 
 def test_the_picture_says_in_words_what_it_shows() -> None:
     assert picture(moved()) == (
-        "n1 in eu-central-1a: stands by for 29 min. "
-        "n2 in eu-central-1b: runs eip for 30 min and holds 203.0.113.10. n1 and n2 see each other."
+        "n1 in eu-central-1a: not running eip. "
+        "n2 in eu-central-1b: running eip, and has 203.0.113.10. n1 and n2 reach each other."
     )
-    assert picture(fleet(*ill()), "payments").endswith("n1 and n2 do not see each other.")
-    assert picture(fleet(*ill()), "mail").endswith("n1 and n2 do not see each other.")
-    nobody = cluster("web", at={"holder": None, "public_ip": "203.0.113.10"})
-    assert picture(fleet(nobody)).endswith("No node holds 203.0.113.10.")
+    assert picture(fleet(*ill()), "payments").endswith("n1 and n2 do not reach each other.")
+    assert picture(fleet(*ill()), "mail").endswith("n1 and n2 do not reach each other.")
 
 
 @pytest.mark.parametrize("count", [3, 6])
@@ -241,9 +250,8 @@ def test_a_node_that_died_as_it_ran_the_service_does_not_count_as_a_second_copy(
     took_over = runs(2, for_ms=900, suspects={"n1": 8_000}, members=("n2",))
     read = cluster("web", died, took_over, at={"holder": N2, "changed_at_ms": NOW - 1_000})
     said = text(page(fleet(read)))
-    assert "Address is in place" in said
-    assert "ran eip 13 s ago" in said
-    assert "is out of sight of n2" in said
+    assert "at the same time" not in said
+    assert "n1 has not reported since n2 lost contact with it" in said
 
 
 def test_a_table_that_does_not_answer_is_said_and_can_be_asked_again() -> None:
@@ -253,18 +261,13 @@ def test_a_table_that_does_not_answer_is_said_and_can_be_asked_again() -> None:
 
     shown = page(Silent({}))
     assert "The state of the clusters cannot be read DynamoDB did not answer" in text(shown)
-    assert labels(shown) == ["Look again"]
+    assert labels(shown) == ["Refresh"]
 
 
 @pytest.mark.parametrize("wanted", ["nowhere", "<b>", ["web"]])
 def test_a_cluster_that_there_is_not_is_no_error(wanted: Any) -> None:
     said = text(page(fleet(*ill()), wanted))
-    assert ("nowhere cannot be read" in said) == (wanted == "nowhere")
-
-
-def test_what_is_to_be_typed_looks_like_it_and_is_no_markup_either() -> None:
-    assert prose("say `<b>` or `x`") == "say <code>&lt;b&gt;</code> or <code>x</code>"
-    assert prose("one ` <i>") == "one ` &lt;i&gt;"
+    assert ("of nowhere cannot be read" in said) == (wanted == "nowhere")
 
 
 def test_nodes_go_without_their_domain_and_no_two_share_a_label() -> None:
@@ -278,9 +281,7 @@ def test_nodes_go_without_their_domain_and_no_two_share_a_label() -> None:
     assert called("n1", "n1", "n2") == [N1, N2, "n2"]
 
 
-ANYTHING = st.text(
-    st.characters(exclude_categories=["Cs", "Cc"], exclude_characters="`"), min_size=1, max_size=40
-)
+ANYTHING = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=40)
 
 
 @given(ANYTHING)

@@ -9,7 +9,7 @@
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; else, by R070: n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.5 s"
+    sentence: "paused for 300 s more; else, by R070: n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
 
 - name: the-pause-ran-out
   says: The same, at the millisecond at which the pause ends.
@@ -20,7 +20,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.5 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
 
 - name: an-order-while-paused
   says: An operator who paused the cluster orders a failover. A pause does not stop orders.

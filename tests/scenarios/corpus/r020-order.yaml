@@ -59,7 +59,7 @@
   expect:
     rule: R020
     kind: note
-    sentence: "order ops-1 ends: n2 says that its Pacemaker is standby"
+    sentence: "order ops-1 ends: n2 is in standby"
 
 - name: forced-order-to-a-node-in-standby
   says: With force, the target's agent ends the standby.
@@ -88,7 +88,7 @@
   expect:
     rule: R020
     kind: note
-    sentence: "order ops-1 ends: n2 has not reported lately"
+    sentence: "order ops-1 ends: n2 stopped reporting 30 s ago"
 
 - name: order-that-is-not-read
   says: The target reports, but cannot read the state.

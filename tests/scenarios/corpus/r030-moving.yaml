@@ -44,7 +44,7 @@
     rule: R070
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 did not answer for 9.0 s"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
 
 - name: the-new-holder-answers-during-its-move
   says: The same, but n2 has just answered; its move goes on.
@@ -64,4 +64,4 @@
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; else, by R070: n1 gets 203.0.113.10 (eip) under term 9: n2 did not answer for 9.0 s"
+    sentence: "paused for 300 s more; else, by R070: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"

@@ -40,7 +40,7 @@
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is unhealthy (nginx.service)"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is unhealthy: its agent reports \u201cnginx.service\u201d"
 
 - name: pacemaker-stopped-on-the-holder
   says: The cluster software was shut down on n1.
@@ -52,7 +52,7 @@
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 says that its Pacemaker is offline"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run Pacemaker"
 
 - name: holder-joins-again-after-a-heal
   says: >-

@@ -9,7 +9,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
 
 - name: one-millisecond-left-to-answer
   says: The challenge is one millisecond too young.
@@ -34,7 +34,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 9.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (9.0 s)"
 
 - name: suspicion-younger-than-the-alarm
   says: >-
@@ -61,7 +61,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 11.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (11.0 s)"
 
 - name: holder-in-sight-may-still-keep-its-promise
   says: A millisecond earlier the holder's answer to this challenge still stands.
@@ -84,7 +84,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 4.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (4.0 s)"
 
 - name: claim-that-eventbridge-kept-back
   says: >-
@@ -142,7 +142,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 1: i-0000000000000beef did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 1: i-0000000000000beef stopped reporting (3.0 s)"
 
 - name: former-holders-heartbeat-comes-late
   says: >-
@@ -167,7 +167,7 @@
     rule: R070
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 did not answer for 12.0 s"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
 
 - name: cut-off-minority-waits-twice-as-long
   says: >-
@@ -206,7 +206,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
 
 - name: holder-that-could-not-read-its-pacemaker-once
   says: The agent could not read Pacemaker once. That means neither yes nor no.
@@ -228,7 +228,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
 
 - name: claimant-that-cannot-read-its-pacemaker
   says: Pacemaker runs the resource agent's start on n2, so it claims whatever crm_mon says.
@@ -238,4 +238,4 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"

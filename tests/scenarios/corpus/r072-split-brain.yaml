@@ -29,7 +29,7 @@
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 did not answer for 3.0 s"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
 
 - name: last-word-from-just-before-the-challenge
   says: The holder has not been heard since the link went; it has some time left to answer.

@@ -19,7 +19,7 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: n1 holds it, but it was not there (drift)"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
 
 - name: everybody-is-silent
   says: No report arrives from anyone, as when EventBridge is down; the address stays.
@@ -40,7 +40,7 @@
   expect:
     rule: R999
     kind: note
-    sentence: "the challenge of n1 is over; n1 keeps 203.0.113.10 (eip)"
+    sentence: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
 
 - name: alarm-about-a-third-node
   says: n3 is dead; n1 and n2 are in alarm about it, and the holder is not challenged.

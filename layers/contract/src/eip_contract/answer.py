@@ -18,10 +18,10 @@ REASONS = {
     HELD: (YOURS, "granted to this node"),
     EARLY: (YOURS, "granted to this node; EC2 has yet to move {ip} here"),
     MOVING: (WAIT, "EC2 has yet to move {ip} here"),
-    OPEN: (WAIT, "{holder} holds {ip} by term {term}"),
-    ASKED: (WAIT, "{holder} holds {ip} by term {term}, and has time to answer"),
+    OPEN: (WAIT, "{ip} is on {holder}"),
+    ASKED: (WAIT, "{ip} is on {holder}, which has some seconds to report"),
     FREE: (WAIT, "nothing keeps {ip} from this node any more"),
-    SPLIT: (NO, "{holder} holds {ip} by term {term}; it answers, so this is a split-brain"),
+    SPLIT: (NO, "{ip} is on {holder}, which still reports: this is a split-brain"),
     APART: (NO, "{holder} serves with {ip}, and this node cannot reach it"),
     PAUSED: (NO, "the cluster is paused, so {ip} stays with {holder}; see eip-arbiter resume"),
     STRANGER: (NO, "this instance has never met a member of the cluster; see eip-arbiter doctor"),
@@ -60,6 +60,6 @@ class Answer(NamedTuple):
         """Whether it answers the claim whose first report was this `(incarnation, seq)`."""
         return (self.incarnation, self.seq) >= claim
 
-    def sentence(self, ip: str, holder: str, term: int) -> str:
+    def sentence(self, ip: str, holder: str) -> str:
         """The reason in words."""
-        return REASONS.get(self.reason, _NEWER)[1].format(ip=ip, holder=holder, term=term)
+        return REASONS.get(self.reason, _NEWER)[1].format(ip=ip, holder=holder)

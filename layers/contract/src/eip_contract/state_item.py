@@ -16,6 +16,8 @@ from eip_contract.answer import Answer
 from eip_contract.fields import MAX_COUNTER
 
 STATE_SORT_KEY = "state"
+WATCH_SORT_KEY, FOUND = "watch", "found"
+"""The item of the per-minute check, and its JSON text; `episodes` has the problems."""
 
 # Top level of the item.
 VERSION = "v"

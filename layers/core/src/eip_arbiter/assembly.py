@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.aws.announcer import BusAndTopic
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.aws.ec2 import ec2_of
-from eip_arbiter.aws.eventbridge_announcer import EventBridgeAnnouncer
 from eip_arbiter.ports import Telemetry
 from eip_arbiter.settings import read_settings
 
@@ -46,7 +46,7 @@ def assemble(
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,
-        announcer=EventBridgeAnnouncer(events, settings.bus_name, telemetry),
+        announcer=BusAndTopic(events, settings, telemetry),
     )
 
 

@@ -11,33 +11,37 @@ from typing import Protocol
 
 from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.ports import Surveyed
+from eip_arbiter.problem import Problem
 
 
 @dataclass(frozen=True, slots=True)
-class Unready:
-    """Since when a failover would not work, why, and how bad it was when that was told.
+class Episode:
+    """A problem that the watch saw within the last hour, as it saw it last.
 
-    `told`: 0 as long as it was not, else the greater the worse.
+    `told`: the severity with which people heard of it at `told_ms`, "" unless their alert is open.
+    `times`: how often it has begun. `gone_ms`: since when it has been gone, 0 while it lasts.
     """
 
-    since_ms: int
-    told: int
-    problems: tuple[str, ...]
+    problem: Problem
+    times: int = 0
+    told: str = ""
+    told_ms: int = 0
+    gone_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Ec2Word:
-    """What EC2 said against a failover at the last look, and when that was.
+    """What EC2 said against an address at the last look, and when that was.
 
-    Kept apart from what the state itself can tell: a reader computes that anew, and knows that it
-    is over before the next look does. `refusals` are by instance id, as of `asked_ms`: where there
-    are many clusters, each has its dry runs in turn.
+    `elsewhere`: where it is instead of with its holder. `untold`: why EC2 did not tell of it.
+    `refusals`: EC2's codes by instance id; they may be older, since many clusters take turns.
     """
 
-    at_ms: int
-    drift: tuple[str, ...]
-    refusals: Mapping[str, str]
-    asked_ms: int = 0
+    at_ms: int = 0
+    elsewhere: str = ""
+    untagged: bool = False
+    untold: str = ""
+    refusals: Mapping[str, str] = field(default_factory=dict)
 
 
 PACKETS_FOLLOW_MS = 30_000
@@ -49,14 +53,12 @@ class Outside:
     """What the last look from outside found of an Elastic IP.
 
     EC2 says where an address is; whether packets get there, only somebody outside can tell.
-    `since_ms`: since when it has been so. `why` it did not answer, "" where it did. `failed_ms`:
-    when it did not answer last, 0 for never.
+    `since_ms`: since when it has been so. `why` it did not answer, "" where it did.
     """
 
     at_ms: int
     since_ms: int
     why: str = ""
-    failed_ms: int = 0
 
     def is_about(self, settled_at_ms: int) -> bool:
         """Whether it was seen where the address was settled then, and not still where it was."""
@@ -65,15 +67,15 @@ class Outside:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What the last look at a cluster found, by resource; silence as when it began.
+    """What the last look at a cluster found, and until when operators want to hear of a key again.
 
-    `answered`: the last term under which the address was told to answer from outside.
+    `ec2` is by resource, `episodes` by key. `tags`: what of the addresses' tags is not in force.
     """
 
-    silent_since_ms: Mapping[str, int] = field(default_factory=dict)
-    unready: Mapping[str, Unready] = field(default_factory=dict)
     ec2: Mapping[str, Ec2Word] = field(default_factory=dict)
-    answered: Mapping[str, int] = field(default_factory=dict)
+    tags: tuple[str, ...] = ()
+    episodes: Mapping[str, Episode] = field(default_factory=dict)
+    silences: Mapping[str, int] = field(default_factory=dict)
 
 
 class Preflight(Protocol):

@@ -26,6 +26,8 @@ _FORMS = {
     "STACK_NAME": _NAME,
     "TABLE_NAME": _NAME,
     "BUS_NAME": _NAME,
+    "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
+    "RUNBOOK_URL": _NAME,
     "DRIFT_SECONDS": _NUMBER,
     "ROUTES": ("yes|no", "yes or no"),
     "ROUTES_ROLE": (".*", "a role or empty"),
@@ -46,6 +48,13 @@ class Settings:
     moves_routes: bool = False
     routes_role: str = ""
     stack_name: str = ""
+    topic_arn: str = "arn:aws:sns:::"
+    runbook_url: str = ""
+
+    @property
+    def options(self) -> str:
+        """What a pasted command needs to find this stack."""
+        return f"--stack {self.stack_name} --region {self.topic_arn.split(':')[3]}"
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:
@@ -63,4 +72,5 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         raise SettingsError("the settings do not hold: " + "; ".join(problems))
     policy = Policy(ec2_call_ms=EC2_CALL_MS, drift_ms=1000 * int(environment["DRIFT_SECONDS"]))
     more = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"], environment["STACK_NAME"]
-    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more)
+    people = environment["TOPIC_ARN"], environment["RUNBOOK_URL"]
+    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more, *people)

@@ -1,4 +1,4 @@
-"""The running agent's status for people: what is wrong, what it sees, said, and was answered."""
+"""The running agent's status for people: what is wrong, what it sees, sent and read."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import json
 import time
 from collections.abc import Mapping
 from typing import Any
+
+from eip_contract.state_item import SETTLED
 
 from eip_agent.answer.client import answer_to
 from eip_agent.answer.troubles import troubles
@@ -33,7 +35,7 @@ def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
 def _wrong(answer: Mapping[str, Any]) -> list[str]:
     """What is wrong, the worst first."""
     first, *others = troubles(answer) or ["none that this agent can see"]
-    return [f"trouble      {first}", *(_INDENT + text for text in others)]
+    return [f"problems     {first}", *(_INDENT + text for text in others)]
 
 
 def _sees(report: Mapping[str, Any]) -> list[str]:
@@ -51,23 +53,23 @@ def _sees(report: Mapping[str, Any]) -> list[str]:
 def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
     """What EventBridge took: that alone was said."""
     taken = answer.get("taken")
-    lines = ["last said    nothing: EventBridge has taken no report of this agent so far"]
+    lines = ["last sent    nothing: EventBridge has taken no report of this agent so far"]
     if taken:
         ago = f"{taken['ago_seconds']:.1f} s ago, {answer['reports_sent']} sent"
-        lines = [f"last said    {_REPORT.format_map(taken)}, {ago}"]
+        lines = [f"last sent    {_REPORT.format_map(taken)}, {ago}"]
     if not taken or (report["incarnation"], report["seq"]) != (taken["incarnation"], taken["seq"]):
         age = max(0.0, (now_epoch_ms - report["observed_at_ms"]) / 1000)
-        lines.append(f"{_INDENT}not taken so far: {_REPORT.format_map(report)}, {age:.1f} s old")
+        lines.append(f"{_INDENT}not sent yet: {_REPORT.format_map(report)}, {age:.1f} s old")
     return lines
 
 
 def _answered(answer: Mapping[str, Any]) -> list[str]:
     age = answer["status_age_seconds"]
-    lines = ["was answered " + ("never" if age is None else f"{age} s ago")]
+    lines = ["state read   " + ("never" if age is None else f"{age} s ago")]
     for name, raw in answer["addresses"].items():
         holder = answer["node_names"].get(raw["holder"], raw["holder"]) or "nobody"
-        text = f"{name}: {raw['public_ip']} is held by {holder}, term {raw['term']}, {raw['phase']}"
-        lines.append(f"{_INDENT}{text}")
+        where = "on" if raw["phase"] == SETTLED else "moving to"
+        lines.append(f"{_INDENT}{name}: {raw['public_ip']} is {where} {holder}")
     return lines
 
 

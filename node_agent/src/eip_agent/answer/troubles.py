@@ -8,7 +8,7 @@ from typing import Any
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 
 _SENTENCES = {
-    "publishing": "EventBridge takes no report{since}: {}",
+    "publishing": "EventBridge accepts no reports{since}: {}",
     "reading": "the state cannot be read{since}: {}",
     "looking": "Pacemaker cannot be read{since}: {}",
     "metadata": "the metadata service does not answer{since}: {}",
@@ -48,7 +48,7 @@ def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
         )
     ways = answer.get("ways", {})
     if answer["publishing"] == "ok" and ways.get("eventbridge", "ok") != "ok":
-        yield f"EventBridge takes no report: {ways['eventbridge']}; they go by the function's URL"
+        yield f"EventBridge accepts no reports: {ways['eventbridge']}; the function URL does"
     yield from wrong_with(answer, "publishing", "reading")
 
 
@@ -62,10 +62,10 @@ def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Itera
     for text in report["health"]["failing"]:
         yield f"this node is unhealthy{_for(answer, 'health')}: {text}"
     if pacemaker["state"] == "online" and not pacemaker["quorate"]:
-        yield f"this node's side is without quorum{_for(answer, 'quorum')}"
+        yield f"this node's side has no quorum{_for(answer, 'quorum')}"
     for raw in report["suspects"]:
         name = raw["node_name"]
-        yield f"lost sight of {name}{_for(answer, f'peer {name}')}"
+        yield f"this node cannot reach {name}{_for(answer, f'peer {name}')}"
 
 
 def _of_resources(
@@ -90,7 +90,7 @@ def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterat
     for name in sorted(failing):
         yield f"failing check: {name}"
     for name in answer["refused_starts"]:
-        yield f"a refused start of {name} is to be forgotten"
+        yield f"a refused start of {name} will be cleaned up"
     url = answer.get("ways", {}).get("function_url", "none")
     if url not in ("ok", "none"):
         yield f"the function's URL did not take the last urgent report: {url}"

@@ -152,19 +152,20 @@ class Channel:
             self._connection.close()
 
     def _connect(self) -> None:
+        host = f"{self.host} through the proxy" if self._proxy.hostname else self.host
         try:
             self._connection.sock = self._open()
             self.peer = str(self._connection.sock.getpeername()[0])
         except socket.gaierror as error:
-            raise ExchangeError("dns", f"{self.host}: {error.strerror}") from error
+            raise ExchangeError("dns", f"{host}: {error.strerror}") from error
         except socket.timeout as error:
-            text = f"{self.host} took no connection within {self._connect_seconds:g} s"
+            text = f"{host} took no connection within {self._connect_seconds:g} s"
             raise ExchangeError("connect", text) from error
         except ssl.SSLError as error:
             self._connection.close()
             raise ExchangeError("tls", f"{self.host}: {_told(error)}") from error
         except OSError as error:
-            raise ExchangeError("connect", f"{self.host}: {_told(error)}") from error
+            raise ExchangeError("connect", f"{host}: {_told(error)}") from error
 
     def _open(self) -> socket.socket:
         """A new connection, to the first of a few addresses that takes one.

@@ -9,7 +9,9 @@ from typing import Any
 from eip_contract.document import MALFORMED
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from eip_contract.state_item import (
+    FOUND,
     STATE_SORT_KEY,
+    WATCH_SORT_KEY,
     ClusterStatus,
     cluster_partition_key,
     read_status,
@@ -53,10 +55,23 @@ class Exchange:
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
         """The state from the table, or None if the control plane does not know the cluster."""
-        cluster = cluster_partition_key(self._settings.cluster_id)
-        key = {"pk": {"S": cluster}, "sk": {"S": STATE_SORT_KEY}}
+        return status_in(self._get(STATE_SORT_KEY, consistent=consistent))
+
+    def get_problems(self) -> list[dict[str, Any]]:
+        """The cluster's problems at the last per-minute check, without their consequences."""
+        try:
+            found = self._get(WATCH_SORT_KEY).get("Item", {}).get(FOUND, {"S": "{}"})
+            episodes = json.loads(found["S"]).get("episodes", {}).values()
+            now = (each["problem"] for each in episodes if not each["gone_ms"])
+            shown = ("severity", "sentence", "why", "command")
+            return [{name: str(p[name]) for name in shown} for p in now if not p["cause"]]
+        except MALFORMED as error:
+            raise ExchangeError("http", "the list of problems cannot be read") from error
+
+    def _get(self, sort_key: str, *, consistent: bool = True) -> dict[str, Any]:
+        key = {"pk": {"S": cluster_partition_key(self._settings.cluster_id)}, "sk": {"S": sort_key}}
         request = {"TableName": self._settings.table, "Key": key, "ConsistentRead": consistent}
-        return status_in(self._table.call("DynamoDB_20120810.GetItem", request))
+        return self._table.call("DynamoDB_20120810.GetItem", request)
 
     def drop_ipv4(self) -> None:
         """Has no kept connection over IPv4 used again; from any thread."""

@@ -2,18 +2,31 @@
 
 from __future__ import annotations
 
+import os
+import re
+import shlex
 import socket
 from collections.abc import Iterator
+from pathlib import Path
 
 from eip_contract.state_item import ClusterStatus
 
 from eip_agent.answer.troubles import wrong_with
+from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.ways import source_towards
 from eip_agent.doctor.finding import Finding, failure, ok, warning
 from eip_agent.settings import Settings
 
 CLUSTER_TAG = "eip-arbiter:cluster"
 _ANY_PORT = 9
+_BY_FILE = {
+    "cloud-netconfig": ("sysconfig/network/ifcfg-*", "CLOUD_NETCONFIG_MANAGE"),
+    "ec2-net-utils": ("sysconfig/network-scripts/ifcfg-*", "EC2SYNC"),
+}
+_BY_TIMER = {
+    "nm-cloud-setup": "nm-cloud-setup.timer",
+    "amazon-ec2-net-utils": "refresh-policy-routes@*.timer",
+}
 _NO_PLACE = {
     False: "assign one: aws ec2 assign-private-ip-addresses, or correct the address's tag "
     "eip-arbiter:private-ip-index",
@@ -34,7 +47,7 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
     for resource, address in status.addresses.items():
         ip, is_overlay = address.public_ip, not address.shown_ip
         holder = status.node_names.get(address.holder or "", address.holder) or "nobody"
-        text = f"{ip} of {resource} is held by {holder}, term {address.term}"
+        text = f"{ip} ({resource}) is on {holder}"
         if resource in settings.resources and (lacks := status.lacks_place(here, resource)):
             text += f"; it cannot come to this instance, which {lacks}, says EC2"
             yield warning("Address", text, _NO_PLACE[is_overlay])
@@ -42,8 +55,26 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
             yield ok("Address", text)
         if is_overlay and not ip.startswith("pl-"):  # only EC2 knows what is in a prefix list
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
+    if not all(address.shown_ip for address in status.addresses.values()):
+        yield from judge_network_services(settings.systemctl)
     for text in wrong_with({"endangered": status.endangered.get(here)}, "endangered"):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
+
+
+def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Finding]:
+    """The services of cloud images that remove each address which EC2 has not assigned."""
+    check, does = "Network service", "removes the overlay address from its interface"
+    for name, (files, switch) in _BY_FILE.items():
+        is_on = re.compile(rf"^{switch}=['\"]?yes", re.MULTILINE)
+        for path in sorted(Path(etc).glob(files)):
+            if os.access(path, os.R_OK) and is_on.search(path.read_text(errors="replace")):
+                todo = f"sed -i s/^{switch}=.*/{switch}=no/ {path}"
+                yield warning(check, f"{name} {does}", todo)
+    for name, timer in _BY_TIMER.items():
+        if ended([*shlex.split(systemctl), "is-active", timer], COMMAND_SECONDS).status == 0:
+            units = timer.replace("*", ""), timer.replace("*", "").replace(".timer", ".service")
+            todo = f"systemctl stop '{timer}'; systemctl mask {' '.join(units)}"
+            yield warning(check, f"{name} {does}", todo)
 
 
 def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding:
@@ -53,9 +84,12 @@ def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding
     if is_holder and not is_local:
         text = f"{ip} is routed to this node, but no interface here has it: nobody answers"
         todo = f"put an ocf:heartbeat:IPaddr2 with ip={ip} into the group of {resource}"
+        todo += "; if it is there, a network service removes the address: see docs/overlay.md"
         return failure(check, text, todo)
     if is_local and not is_holder:
         todo = "look for a second copy of the service (crm_mon -1), or remove it: ip address"
-        return warning(check, f"{ip} is on an interface here, but {holder} holds it", todo)
+        return warning(
+            check, f"{ip} is on an interface here, but {holder} is the active node", todo
+        )
     text = "on an interface here" if is_holder else "not on an interface of this standby"
     return ok(check, f"{ip} is {text}")

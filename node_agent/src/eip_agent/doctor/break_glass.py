@@ -11,7 +11,7 @@ import json
 import re
 import shlex
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from eip_contract.by_hand import clear_command, move_command, start_command
 from eip_contract.fields import IPV4, NAME
@@ -23,7 +23,7 @@ from eip_agent.answer.troubles import span
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.observe.corosync import CommandLinks, NoReadingError
 from eip_agent.observe.looking import Looking
-from eip_agent.observe.metadata import MetadataService
+from eip_agent.observe.metadata import Interface, MetadataService
 from eip_agent.remember.last_known import LastKnown, path_of, read_last_known
 from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import REGION, Settings
@@ -57,7 +57,8 @@ def break_glass(settings: Settings, as_json: bool) -> str:
     """The page; raises `NoAnswerError` where this node knows nothing that it can print."""
     path = path_of(settings.state_dir)
     known = read_last_known(path, settings.cluster_id)
-    is_here = known is not None and _has_only_ids(known) and _leads_here(known, settings)
+    interfaces = _interfaces(settings)
+    is_here = known is not None and _has_only_ids(known) and _leads_here(known, interfaces)
     if known is None or is_here is False:
         why = f"{path} is missing, damaged, or not this instance's"
         raise NoAnswerError(*_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines())
@@ -65,7 +66,8 @@ def break_glass(settings: Settings, as_json: bool) -> str:
     view, _ = Looking(settings, lambda *_, **__: None).look(name)
     view = dataclasses.replace(view, node_name=view.node_name or name)
     links = _links(settings, view)
-    advice = [advise(known, view, links, resource) for resource in settings.resources]
+    here = {ip for each in interfaces or () for ip in each.public}
+    advice = [advise(known, view, links, resource, here) for resource in settings.resources]
     age = max(0, int(time.time()) - known.read_at)
     if as_json:
         told = {
@@ -95,14 +97,17 @@ def _has_only_ids(known: LastKnown) -> bool:
     return fits and all(a.private_ip_index >= NO_PRIVATE_IP for a in addresses)
 
 
-def _leads_here(known: LastKnown, settings: Settings) -> bool | None:
-    """Whether the file's interface is this instance's; None without the metadata service."""
-    kept = known.status.interface_ids.get(known.instance_id)
+def _interfaces(settings: Settings) -> tuple[Interface, ...] | None:
     try:
-        interfaces = MetadataService(settings.metadata_endpoint).interfaces()
+        return MetadataService(settings.metadata_endpoint).interfaces()
     except ExchangeError:
         return None
-    return not kept or any(each.interface_id == kept for each in interfaces)
+
+
+def _leads_here(known: LastKnown, interfaces: tuple[Interface, ...] | None) -> bool | None:
+    """Whether the file's interface is this instance's; None without the metadata service."""
+    kept = known.status.interface_ids.get(known.instance_id)
+    return None if interfaces is None else kept in (None, "", *(i.interface_id for i in interfaces))
 
 
 def moved(settings: Settings) -> str:
@@ -124,15 +129,22 @@ def _links(settings: Settings, view: PacemakerView) -> Mapping[int, bool]:
 
 
 def advise(
-    known: LastKnown, view: PacemakerView, links: Mapping[int, bool], resource: str
+    known: LastKnown,
+    view: PacemakerView,
+    links: Mapping[int, bool],
+    resource: str,
+    ips: Collection[str] = (),
 ) -> Advice:
-    """What brings the address of a resource to this node, by what is known here."""
+    """What brings the address of a resource to this node, which has these `ips` now."""
     status, here = known.status, known.instance_id
     address = status.addresses.get(resource)
     if address is None:
         return Advice(resource, "", f"no address of {resource} was known", "")
     holder = status.node_names.get(address.holder or "", address.holder or "nobody")
-    told = f"it was with {holder} by term {address.term}"
+    told = f"it was on {holder}"
+    if address.public_ip in ips and view.roles.get(resource) == "started":
+        done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"
+        return Advice(resource, address.public_ip, done, "")
     interface = status.interface_ids.get(here, "")
     lacks = status.lacks_place(here, resource) or ("" if interface else "is not registered")
     if lacks:
@@ -147,6 +159,8 @@ def advise(
         about += f"{runs_on} runs it now, in sight of this node: ask yourself why it should not."
     elif address.holder not in (None, here):
         about += _ABOUT[links.get(view.node_ids.get(holder, 0))].format(holder=holder)
+    if view.roles.get(resource) == "started" and not address.shown_ip:
+        about = f"{resource} runs here. If you have changed the routes, there is nothing to do."
     begins = view.roles.get(resource) in ("starting", "started")
     moved = view.tops.get(resource, resource) if runs_on else resource
     return Advice(
@@ -187,7 +201,7 @@ def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
         if each.ec2:
             lines += [f"  To bring it to {node}:"]
         if each.ec2 and not each.pacemaker:
-            lines += ["  Pacemaker starts it here already, which waits for the address."]
+            lines += ["  Pacemaker needs no command: it runs or starts the service here."]
         steps = {
             "here, as root": each.pacemaker,
             "within a minute, where you have EC2's rights": each.ec2,

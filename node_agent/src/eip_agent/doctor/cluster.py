@@ -10,7 +10,7 @@ from eip_agent.doctor.alerts import judge_alerts
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.resources import chances_of, judge_chance, judge_resource
 from eip_agent.doctor.sight import judge_acls
-from eip_agent.observe.cib import Cib
+from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.health import ATTRIBUTE
 from eip_agent.observe.pacemaker import options_of
@@ -121,7 +121,7 @@ def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
     try:
         yield from findings
     except (NoAnswerError, OSError) as error:
-        todo = "install pacemaker-cli-utils; run doctor as root"
+        todo = "" if TOO_LARGE in str(error) else "install pacemaker-cli-utils; run doctor as root"
         yield warning(check, f"not all of it could be checked: {error}", todo)
 
 
@@ -155,7 +155,7 @@ def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
         yield failure(_FENCE, text, todo)
     elif complaints:
         text = f"crm_verify finds errors, the first: {complaints[0]}"
-        todo = "mend what crm_verify --live-check --verbose says"
+        todo = "fix what crm_verify --live-check --verbose says"
         yield warning("Pacemaker configuration", text, todo)
     if enabled == "false":
         text = "no fencing: the arbiter keeps the address on one node, but it fences no data"

@@ -41,7 +41,7 @@ def doctor(config: str, fixed: Credentials | None, *, as_json: bool) -> int:
 
 
 def examine(config: str, fixed: Credentials | None) -> list[Finding]:
-    """All findings, those of this machine first."""
+    """All findings: the arbiter's list of problems, then those of this machine."""
     findings: list[Finding] = []
     usable = True
     try:
@@ -67,7 +67,8 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
     findings += _about_the_cluster(settings, view, holders)
     findings += local.check_here(view)
-    return findings + (region.examine(settings, fixed, answer) if usable else [])
+    findings += region.examine(settings, fixed, answer) if usable else []
+    return sorted(findings, key=lambda finding: finding.check != "Cluster")
 
 
 def _about_the_cluster(
@@ -119,6 +120,8 @@ def page(findings: list[Finding], *, colours: bool) -> str:
             lines.append(f"{'':7}  {'':{width}}  -> {printable(finding.todo)}")
     verdicts = {
         "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
-        "warning": "a failover works; mind the warnings",
+        "warning": "this node is set up for a failover, but see the warnings",
     }
-    return "\n".join([*lines, "", verdicts.get(worst(findings), "a failover would work"), ""])
+    return "\n".join(
+        [*lines, "", verdicts.get(worst(findings), "this node is set up for a failover"), ""]
+    )

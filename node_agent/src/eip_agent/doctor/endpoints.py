@@ -44,7 +44,7 @@ def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Chan
 
 def try_second_way(settings: Settings, keyring: Keys, answer: Mapping[str, Any] | None) -> Finding:
     """Sends the agent's last report once more: it changes nothing, and the state comes back."""
-    check, report = "Second way", (answer or {}).get("report")
+    check, report = "Function URL", (answer or {}).get("report")
     if not settings.function_url:
         text = "there is none: while EventBridge does not deliver, no failover works"
         return note(check, text, "set `function_url` to the stack's output FunctionUrl")

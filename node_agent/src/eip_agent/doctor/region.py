@@ -177,8 +177,14 @@ def _read_table(
     findings: list[Finding], settings: Settings, keyring: Keyring
 ) -> ClusterStatus | None:
     """Reads the state, which also proves that the role may."""
+    exchange = Exchange(settings, keyring, Clock())
     try:
-        status = Exchange(settings, keyring, Clock()).get_status(consistent=True)
+        status = exchange.get_status(consistent=True)
+        # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
+        findings[:0] = (
+            note("Cluster", f"{each['sentence']} {each['why']}".rstrip(), each["command"])
+            for each in exchange.get_problems()
+        )
     except ExchangeError as error:
         findings.append(failure("Table", str(error), remedy(str(error), DYNAMODB)))
         return None
@@ -198,7 +204,7 @@ def judge_status(
     if status.paused_until_ms > time.time() * 1000:
         until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
         text = f"{settings.cluster_id} is paused until {until}: no address moves by itself"
-        yield warning("Pause", text, "the verb resume ends it")
+        yield warning("Pause", text, f"eip-arbiter resume {settings.cluster_id}")
     if instance_id in status.nofailover:
         text = f"{instance_id} is tagged eip-arbiter:nofailover: no address comes here by itself"
         yield warning("Tag nofailover", text, "take the tag off if that is not wanted any more")

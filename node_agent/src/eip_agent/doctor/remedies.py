@@ -45,6 +45,10 @@ _OF_METADATA = {
     ),
 }
 _OF_AWS = {
+    # What a proxy answers is the proxy's word, whatever it looks like.
+    r"(HTTP|proxy .*HTTP/1\.[01]) 407": "let the proxy pass this node without a password",
+    r"the proxy does not connect": "let the proxy allow CONNECT to AWS's names on port 443",
+    r"through the proxy": "correct `proxy`, or start the proxy: the connection to it fails",
     r"no IAM role|InstanceProfileNotFound": _NO_ROLE,
     r"^credentials: ": (
         "look at what the doctor says of the metadata service, which gives the role's keys"
@@ -90,7 +94,6 @@ _OF_AWS = {
     ),
     r"InternalFailure|InternalException|InternalServerError|InternalError|ServiceUnavailable"
     r"|Unavailable|HTTP 5[0-9][0-9]": "wait: AWS has an error of its own; look at AWS Health",
-    r"HTTP 407": "let the node reach AWS without a proxy that asks for a password",
     r"Validation|InvalidArgument|InvalidParameter|MalformedDetail|MalformedQueryString"
     r"|SerializationException|UnknownOperation|InvalidAction|RedactionFailure|NotFoundException"
     r"|RequestEntityTooLarge": (

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.observe.cib import Cib
+from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
 from eip_agent.observe.scheduler import answers, unanswered
 from eip_agent.remember.sight import Chance
@@ -32,13 +32,14 @@ def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
 def judge_chance(name: str, chance: Chance, node: str, members: Collection[str]) -> Finding:
     """Judges what the scheduler says of a resource on this node; what it does not say is no yes."""
     check = f"Failover of {name}"
-    todo = f"mend that; look at crm_resource --why --resource {name}, and pcs constraint"
+    todo = f"crm_resource --why --resource {name}; pcs constraint"
     if chance.could_run is False:
         text = f"{node} cannot take {name} over: {chance.why_not}"
         return failure(check, text, todo)
     if chance.could_run is None:
         text = f"nobody knows whether {node} could take {name} over: {chance.why_not}"
-        return warning(check, text, "run doctor as root, where Pacemaker runs")
+        todo = "prove it with a switchover" if TOO_LARGE in chance.why_not else ""
+        return warning(check, text, todo or "run doctor as root, where Pacemaker runs")
     if chance.next_node is None:
         text = f"{node} could run {name}; where it would go now is not known: {chance.why_not}"
         return warning(check, text, "look at corosync-quorumtool -s")

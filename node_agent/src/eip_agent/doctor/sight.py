@@ -7,11 +7,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from eip_agent.answer.troubles import wrong_with
-from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.doctor.resources import TRUE, chances_of
+from eip_agent.doctor.resources import TRUE
 from eip_agent.observe.cib import Cib, parsed
-from eip_agent.remember.sight import Chance, PacemakerView
+from eip_agent.remember.sight import PacemakerView
 
 USER = "eip-agent"
 RIGHTS = "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
@@ -22,7 +21,7 @@ _WRITTEN = ("configuration/constraints", "status")
 
 def judge_agents_sight(answer: Mapping[str, Any], view: PacemakerView) -> Iterator[Finding]:
     """Compares the running agent's own word with what the doctor was just shown."""
-    check = "The agent's sight"
+    check = "The agent's view"
     report = answer.get("report") or {}
     theirs = report.get("pacemaker", {}).get("state", "unknown")
     if blind := wrong_with(answer, "looking"):
@@ -47,18 +46,14 @@ def judge_acls(cib: Cib) -> Iterator[Finding]:
     marked = parsed(access.output, "cibadmin")
     hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
     denied = next(hidden, "").rpartition("}")[2]
-    if denied and (wrong := _misled(cib)):
-        text = f"ACLs are on, and hide {denied} from the user {USER}: the agent sees too little"
-        yield failure(check, f"{text} of what decides where {wrong} runs", _permit(cib))
-        return
-    refused = [path for path in _WRITTEN if not _writable(marked, path)]
-    if refused:
-        text = f"ACLs are on, and the user {USER} may read, but not write {' and '.join(refused)}:"
-        text += " it can neither follow an order nor forget a refused start"
+    refused = " and ".join(path for path in _WRITTEN if not _writable(marked, path))
+    if denied:
+        text = f"ACLs hide {denied} from the user {USER}, so the agent may misjudge a failover"
         yield failure(check, text, _permit(cib))
-    elif denied:
-        text = f"ACLs are on, and hide {denied} from the user {USER}, which changes no answer"
-        yield ok(check, text)
+    elif refused:
+        text = f"ACLs let the user {USER} read, but not write {refused}:"
+        text += " it can neither carry out a switchover nor clean up a refused start"
+        yield failure(check, text, _permit(cib))
     else:
         yield ok(check, f"ACLs are on, and let the user {USER} read and write what it has to")
 
@@ -70,19 +65,6 @@ def _permit(cib: Cib) -> str:
         return f"pcs acl permission add {role.get('id')} {RIGHTS}"
     create = f"pcs acl role create eip-agent-role {RIGHTS}"
     return f"{create}; pcs acl user create {USER} eip-agent-role"
-
-
-def _misled(cib: Cib) -> str:
-    """The resource of which the scheduler says something else by what the agent is shown."""
-    try:
-        seen = chances_of(cib.seen_by(USER), {})
-    except NoAnswerError:  # it is shown nothing at all
-        seen = {}
-    for name, chance in chances_of(cib, {}).items():
-        other = seen.get(name, Chance())
-        if (other.could_run, other.next_node) != (chance.could_run, chance.next_node):
-            return name
-    return ""
 
 
 def judge_names(view: PacemakerView, trouble: str, settings_name: str) -> Iterator[Finding]:

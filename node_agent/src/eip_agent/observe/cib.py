@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import os
+import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
@@ -20,6 +21,13 @@ if TYPE_CHECKING:
 
 _MOST_TRANSITIONS = 4
 """What has to start first may be promoted, or followed, in a transition of its own."""
+
+_FEW, _MANY = 50, 150
+"""The scheduler's time grows with the square of the resources: 1 s for 100, 23 s for 400."""
+TOO_LARGE = "the cluster is too large to ask Pacemaker's scheduler"
+_NAMING = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
+_MATTERS = re.compile(r'class="stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|rsc-pattern')
+"""What counts without a constraint: fencing, other nodes, other movers of addresses, patterns."""
 
 _UNSET = (6, 105)
 """How a query ends whose value is not set."""
@@ -39,9 +47,11 @@ class Cib:
 
     @classmethod
     def live(cls, settings: Settings, folder: str) -> Cib:
-        """A copy of what the cluster has now."""
-        text = ask(settings.cibadmin, "--query").output
-        return cls(settings, folder, "cib", parsed(text, "cibadmin"))
+        """A copy of what the cluster has now; of a large one, what bears on the resources."""
+        root = parsed(ask(settings.cibadmin, "--query").output, "cibadmin")
+        if _size(root) > _FEW:
+            _leave_out_unrelated(root, settings.resources)
+        return cls(settings, folder, "cib", root)
 
     @cached_property
     def root(self) -> ET.Element:
@@ -76,11 +86,6 @@ class Cib:
         """The same for a meta attribute."""
         return self.parameter(resource, name, "--meta")
 
-    def seen_by(self, user: str) -> Cib:
-        """What Pacemaker's ACLs show of it to a user."""
-        text = self.ask(self.settings.cibadmin, "--query", "--user", user).output
-        return Cib(self.settings, self._folder, "seen", parsed(text, "cibadmin"))
-
     def with_attributes(self, name: str, values: Mapping[str, Mapping[str, str]]) -> Cib:
         """Another copy under that name, in which nodes have these attributes."""
         changed = copy.deepcopy(self.root)
@@ -90,6 +95,8 @@ class Cib:
 
     def transitions(self, failed: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
         """The CIB after each transition if these nodes failed; each lasts until the next one."""
+        if (size := _size(self.root)) > _MANY:
+            raise NoAnswerError(f"{TOO_LARGE}: {size} resources bear on each other, {_MANY} may")
         before, failing = self, [f"--node-fail={node}" for node in sorted(failed)]
         options = "--simulate", f"--quorum={'true' if quorate else 'false'}"
         for number in range(_MOST_TRANSITIONS):
@@ -115,6 +122,36 @@ def parsed(text: str, command: str) -> ET.Element:
         return ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
         raise NoAnswerError(f"{command} prints no XML: {' '.join(text.split())[:60]}") from None
+
+
+def _size(cib: ET.Element) -> int:
+    return len(cib.findall("configuration/resources//primitive"))
+
+
+def _leave_out_unrelated(cib: ET.Element, watched: Iterable[str]) -> None:
+    """Removes what nothing ties to the watched resources, unless they compete for capacity."""
+    if cib.find("configuration/nodes//utilization") is not None:
+        return
+    sections = [cib.find(f"configuration/{name}") for name in ("resources", "constraints", "tags")]
+    left = {
+        part: (section, {each.get(key, "") for each in part.iter() for key in _NAMING} - {""})
+        for section in sections
+        for part in (() if section is None else section)
+    }
+    kept = set(watched).union(
+        *(
+            names
+            for part, (_, names) in left.items()
+            if _MATTERS.search(ET.tostring(part, "unicode"))
+        ),
+        (each.get("id-ref", "") for each in cib.iterfind("configuration/*/*[@id-ref]")),
+    )
+    while tied := [part for part, (_, names) in left.items() if names & kept]:
+        kept.update(*(left.pop(part)[1] for part in tied))
+    for part, (section, _) in left.items():
+        section.remove(part)  # type: ignore[union-attr] # it has a part
+    for known in cib.iter("lrm_resources"):
+        known[:] = [each for each in known if each.get("id", "").partition(":")[0] in kept]
 
 
 def _simulated(path: str) -> ET.Element:

@@ -119,6 +119,8 @@ def _why_not_seen(node_name: str, root: ET.Element, listed: Iterable[str]) -> st
     status = root.find("status")
     if status is not None and status.get("code", "0") != "0":
         return "; ".join([f"crm_mon says {status.get('message')!a}", *errors])
+    if errors:  # with status 0, where the CIB's daemon is dead
+        return f"crm_mon says {'; '.join(errors)!a}"
     if root.find("nodes") is None or not list(listed):
         return "crm_mon shows no node: Pacemaker's ACLs may hide them from the agent"
     if _spelled(node_name, listed):

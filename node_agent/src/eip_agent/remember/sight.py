@@ -192,7 +192,7 @@ class Sight:
     def sentence(self, address: AddressStatus, answer: Answer) -> str:
         """An answer in words."""
         holder = self.holder_name(address) or "nobody"
-        return answer.sentence(address.public_ip, holder, address.term)
+        return answer.sentence(address.public_ip, holder)
 
     def holder_name(self, address: AddressStatus) -> str:
         """The holder's node name where the control plane knows it, else its instance id."""

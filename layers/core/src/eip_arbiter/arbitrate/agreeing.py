@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from eip_contract.report import ReportRejected
 
+from eip_arbiter.arbitrate.narrating import named
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 
 
@@ -95,7 +96,7 @@ class _Making:
             if address.allocation_id not in elsewhere:
                 self.entries[resource] = address
             elif resource not in names:
-                sentence = f"{_it(address)} is tagged for another cluster and leaves this one"
+                sentence = f"{named(address)} is tagged for another cluster and leaves this one"
                 self.changes.append(("left", address, sentence))
 
     def take_known(self) -> None:
@@ -109,7 +110,7 @@ class _Making:
                 self.entries[tag.resource] = mine if mine.rule or is_same else _exchanged(mine, tag)
             elif mine is not None:
                 _refuse_taken_name(self.snapshot.cluster_id, tag, there)
-                sentence = f"{_it(mine)} is {tag.resource} from now on, by EC2's tags"
+                sentence = f"{named(mine)} is {tag.resource} from now on, by EC2's tags"
                 self._change("renamed", replace(mine, resource=tag.resource), sentence)
             elif there is not None and there.allocation_id not in self.every_allocation:
                 self._change("exchanged", _exchanged(there, tag), _of_exchange(there, tag))
@@ -122,7 +123,7 @@ class _Making:
             entry = self.entries.get(tag.resource)
             if entry is not None and entry.serve_without != tag.serve_without:
                 does = "may start without it" if tag.serve_without else "waits for it"
-                sentence = f"the service of {_it(tag)} {does} from now on, by EC2's tags"
+                sentence = f"the service of {named(tag)} {does} from now on, by EC2's tags"
                 entry = replace(entry, serve_without=tag.serve_without)
                 self._change("chosen", entry, sentence)
 
@@ -135,13 +136,13 @@ class _Making:
         # One that has lost its tag, or that this list is too old to know of, keeps its place.
         taken = {e.private_ip_index for r, e in self.entries.items() if r not in names} - {None}
         self.waits += (
-            f"{_it(tag)} is moved once private address number {tag.private_ip_index} is free"
+            f"{named(tag)} is moved once private address number {tag.private_ip_index} is free"
             for _, tag in moved
             if tag.private_ip_index in taken
         )
         for entry, tag in moved if not self.waits else ():
             sentence = (
-                f"{_it(tag)} belongs on private address number {tag.private_ip_index} of its node "
+                f"{named(tag)} belongs on its node's private address number {tag.private_ip_index} "
                 "from now on, by EC2's tags"
             )
             self._change("reindexed", _reindexed(entry, tag, self.now_ms), sentence)
@@ -158,12 +159,12 @@ class _Making:
         for tag in self.new:
             if tag.private_ip_index in taken:
                 self.waits.append(
-                    f"{_it(tag)} is taken in once private address number {tag.private_ip_index} is "
-                    f"free, where {_it(taken[tag.private_ip_index])} is"
+                    f"{named(tag)} is added once private address number {tag.private_ip_index} is "
+                    f"free, where {named(taken[tag.private_ip_index])} is"
                 )
             else:
                 self._change(
-                    "added", replace(tag, term=term), f"{_it(tag)} is tagged for this cluster"
+                    "added", replace(tag, term=term), f"{named(tag)} is tagged for this cluster"
                 )
 
     def _is_in_use(self, entry: Address) -> bool:
@@ -180,7 +181,7 @@ class _Making:
 def _of_exchange(known: Address, tag: Address) -> str:
     if known.public_ip == tag.public_ip:
         what = tag.allocation_id.partition(":")[0]  # what follows names the address once more
-        return f"{_it(tag)} is {what} from now on, by EC2's tags"
+        return f"{named(tag)} is {what} from now on, by EC2's tags"
     return f"{tag.public_ip} takes the place of {known.public_ip} for {tag.resource}, by EC2's tags"
 
 
@@ -216,7 +217,7 @@ def _must_wait(snapshot: Snapshot, entry: Address, tag: Address, now_ms: int) ->
     elif holder and holder.lacks(tag.private_ip_index):
         why = f"{holder.name} has no such private address"
     tagged = f"is tagged eip-arbiter:private-ip-index={tag.private_ip_index}"
-    return f"{_it(tag)} {tagged}, which waits: {why}" if why else None
+    return f"{named(tag)} {tagged}, which waits: {why}" if why else None
 
 
 def _reindexed(entry: Address, tag: Address, now_ms: int) -> Address:
@@ -262,7 +263,3 @@ def _refuse_doubles(cluster_id: str, tagged: tuple[Address, ...]) -> None:
                 "ambiguous_address",
                 f"{' and '.join(sorted(doubled))} of cluster {cluster_id} have the same {tag}",
             )
-
-
-def _it(address: Address) -> str:
-    return f"{address.public_ip} ({address.resource})"

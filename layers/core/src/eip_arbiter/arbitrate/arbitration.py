@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from eip_contract.report import NodeReport, ReportRejected
 
-from eip_arbiter.arbitrate import announcing, narrating
+from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.announcing import Announcer
 from eip_arbiter.arbitrate.lookups import Lookups, NotTaggedError
 from eip_arbiter.arbitrate.outbox import Outbox
@@ -93,19 +93,12 @@ class Arbiter:
                 f"{report.instance_id} was taken out of {report.cluster_id} right after it joined"
             )
             raise ReportRejected("not_tagged", text)
-        snapshot = self.on_snapshot(self._met(outcome.snapshot, report))
+        met = members.after(outcome.snapshot, report)
+        snapshot = self.on_snapshot(self.registry.admit(outcome.snapshot, met))
         node = outcome.snapshot.nodes[report.instance_id]
         if node.registered_for != report.incarnation or self._wants_a_look(snapshot, report):
             self._refresh(report, node)
         return snapshot
-
-    def _met(self, before: Snapshot, report: NodeReport) -> Snapshot:
-        """Takes in whom a node has met; whoever writes a stranger down tells people, once."""
-        after = self.registry.admit(before, members.after(before, report))
-        for stranger in after.membership.strangers.keys() - before.membership.strangers.keys():
-            for address in list(after.addresses.values())[:1]:
-                self.announcer.announce(announcing.stranger(after, address, stranger, self.clock()))
-        return after
 
     def _wants_a_look(self, snapshot: Snapshot, report: NodeReport) -> bool:
         """Whether a claim fails for what is known of its node: that may have changed just now.
@@ -285,11 +278,6 @@ class Arbiter:
             )
         if after.rival and not address.rival:
             self.telemetry.count("SplitBrain", snapshot.cluster_id)
-            self.announcer.announce(
-                announcing.split_brain(
-                    outcome.snapshot, after, change.rule, change.sentence, self.clock()
-                )
-            )
         return self.outbox.tell(outcome.snapshot, outcome.snapshot.waiting)
 
 

@@ -32,13 +32,18 @@ def fields(snapshot: Snapshot, address: Address) -> dict[str, str | int]:
     }
 
 
+def named(address: Address) -> str:
+    """The address as sentences name it."""
+    return f"{address.public_ip} ({address.resource})"
+
+
 def where(snapshot: Snapshot, address: Address) -> str:
     """Where an address is, for a sentence."""
     if address.holder is None:
-        return f"{address.public_ip} ({address.resource}) is with nobody"
+        return f"{named(address)} is on no node"
     name = snapshot.nodes[address.holder].name
     state = "is being moved to" if address.phase is Phase.MOVING else "is on"
-    return f"{address.public_ip} ({address.resource}) {state} {name} under term {address.term}"
+    return f"{named(address)} {state} {name}"
 
 
 def line(
@@ -63,6 +68,11 @@ def line(
         sentence=sentence,
         evidence=evidence(snapshot),
     )
+
+
+def aside(snapshot: Snapshot, at_ms: int, sentence: str) -> HistoryEntry:
+    """A line about the whole cluster that tells of no change of its state."""
+    return replace(line(snapshot, None, at_ms, sentence), version=snapshot.version)
 
 
 def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:

@@ -72,7 +72,7 @@ class Settler:
             return self._put_right(snapshot, address, sentence) if again else snapshot
         self.telemetry.decided(
             address.rule,
-            f"settled: {narrating.where(snapshot, settled)}",
+            f"settled: {narrating.where(snapshot, settled)} under term {settled.term}",
             **narrating.fields(snapshot, settled),
         )
         if placed.called and settled.association_id != address.association_id:
@@ -91,9 +91,6 @@ class Settler:
         )
         self.telemetry.count("MoveFailed", snapshot.cluster_id)
         self.telemetry.failed(failure, **narrating.fields(snapshot, address))
-        self.announcer.announce(
-            announcing.move_failed(snapshot, address, error.code, failure, self.clock())
-        )
         # Now, while it is known that it was not done at once: a line's first writing stays.
         lines = [narrating.not_at_once(e, address, error.code) for e in snapshot.waiting]
         told = self.outbox.put(lines)
@@ -159,8 +156,8 @@ class Settler:
                 return now
             under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
             why = (
-                f"{narrating.where(now, address)}, but a call of term {overtaken.term} ended late "
-                "and took it away; "
+                f"{narrating.where(now, address)} under term {address.term}, but a call of term "
+                f"{overtaken.term} ended late and took it away; "
                 + ("whoever moves it calls again" if under_way else "it is put back")
             )
             again = self._commit_again(now, address, why)

@@ -9,20 +9,20 @@ from typing import Any
 from eip_contract import state_item as key
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.dynamodb_watch import WATCH_SORT_KEY, DynamoDbMemory, to_seen
+from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory, to_seen
 from eip_arbiter.aws.state_table import answered, plain
 from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.survey import NO_STATE, Read
+from eip_arbiter.fleet.clusters import NO_STATE, Read
 from eip_arbiter.ports import StoreUnansweredError
 
 CLUSTERS_PER_READ = 50
 """DynamoDB takes 100 keys a call, and two items of each cluster are read."""
 TRIES, PAUSE_SECONDS = 3, 0.1
-SORT_KEYS = (key.STATE_SORT_KEY, WATCH_SORT_KEY)
+SORT_KEYS = (key.STATE_SORT_KEY, key.WATCH_SORT_KEY)
 
 
 class DynamoDbFleet(DynamoDbMemory):
-    """Implements `survey.FleetReader` and `watching.WatchMemory`."""
+    """Implements `clusters.FleetReader` and `watching.WatchMemory`."""
 
     def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
         """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
@@ -84,6 +84,6 @@ def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> Read:
         return Read(cluster_id, why=NO_STATE)
     try:
         snapshot = shape.to_snapshot(cluster_id, plain(item))
-        return Read(cluster_id, snapshot, to_seen(plain(by_sort_key.get(WATCH_SORT_KEY, {}))))
+        return Read(cluster_id, snapshot, to_seen(plain(by_sort_key.get(key.WATCH_SORT_KEY, {}))))
     except Exception as error:  # noqa: BLE001 - whatever is in the item: the others are shown
         return Read(cluster_id, why=f"its item is broken: {type(error).__name__}: {error}")

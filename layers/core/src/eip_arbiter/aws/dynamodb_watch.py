@@ -5,15 +5,18 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
+from dataclasses import asdict
 from typing import Any
 
 from eip_contract import state_item as key
 
-from eip_arbiter.aws.state_table import StateTable
-from eip_arbiter.looks import Ec2Word, Outside, Seen, Unready
+from eip_arbiter.aws.state_table import StateTable, answered
+from eip_arbiter.looks import Ec2Word, Episode, Outside, Seen
+from eip_arbiter.problem import Problem
 
-WATCH_SORT_KEY = "watch"
+SILENCE = "silence "
 IDS_PER_ITEM = 4_000
 """An id has 64 characters at the most, and an item 400 KB."""
 PROBED_MS = 180_000
@@ -21,7 +24,7 @@ PROBED_MS = 180_000
 
 
 class DynamoDbMemory(StateTable):
-    """Only the watch writes here, so no write is conditional."""
+    """Each attribute has one writer, the watch or an operator, so no write is conditional."""
 
     def clusters(self) -> frozenset[str]:
         """One GetItem, and one more for each `IDS_PER_ITEM` ids."""
@@ -42,21 +45,43 @@ class DynamoDbMemory(StateTable):
 
     def seen(self, cluster_id: str) -> Seen:
         """One GetItem."""
-        return to_seen(self._get(key.cluster_partition_key(cluster_id), WATCH_SORT_KEY))
+        return to_seen(self._get(key.cluster_partition_key(cluster_id), key.WATCH_SORT_KEY))
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
-        """One PutItem; made when something began or ended, and while EC2 speaks against it."""
-        unready = {
-            resource: [found.since_ms, found.told, list(found.problems)]
-            for resource, found in seen.unready.items()
+        """One UpdateItem; made while there is a problem, and when one is forgotten."""
+        found = {name: value for name, value in asdict(seen).items() if name != "silences"}
+        self._set(cluster_id, {key.FOUND: json.dumps(found, separators=(",", ":"))})
+
+    def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """One UpdateItem; by the keys of problems, and 0 ends a silence."""
+        self._set(cluster_id, {f"{SILENCE}{name}": at_ms for name, at_ms in until_ms.items()})
+
+    def ran(self, at_ms: int) -> int:
+        """One PutItem."""
+        return int(self._put({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
+
+    def _set(self, cluster_id: str, values: Mapping[str, Any]) -> None:
+        """Sets these attributes of the watch's item, and removes those without a value."""
+        names = {f"#a{number}": name for number, name in enumerate(values)}
+        given = {f":{a[1:]}": values[name] for a, name in names.items() if values[name]}
+        actions = {
+            "SET": [f"#{value[1:]} = {value}" for value in given],
+            "REMOVE": [a for a, name in names.items() if not values[name]],
         }
-        ec2 = {
-            resource: [word.at_ms, list(word.drift), dict(word.refusals), word.asked_ms]
-            for resource, word in seen.ec2.items()
+        request: dict[str, Any] = {
+            "Key": {
+                "pk": {"S": key.cluster_partition_key(cluster_id)},
+                "sk": {"S": key.WATCH_SORT_KEY},
+            },
+            "UpdateExpression": " ".join(
+                f"{do} {', '.join(to)}" for do, to in actions.items() if to
+            ),
+            "ExpressionAttributeNames": names,
         }
-        silent, answered = dict(seen.silent_since_ms), dict(seen.answered)
-        found = {"silent": silent, "unready": unready, "ec2": ec2, "answered": answered}
-        self._put({"pk": key.cluster_partition_key(cluster_id), "sk": WATCH_SORT_KEY, **found})
+        if given:
+            request["ExpressionAttributeValues"] = {v: key.to_attribute(given[v]) for v in given}
+        with answered():
+            self._client.update_item(TableName=self._table, **request)
 
     def outside(self) -> Mapping[str, Outside]:
         """One GetItem. Of several ports of an address, one that does not answer speaks for all.
@@ -83,17 +108,15 @@ class DynamoDbMemory(StateTable):
 
 def to_seen(item: Mapping[str, Any]) -> Seen:
     """What a look found, from its plain item; nothing from an empty one."""
+    found = json.loads(item.get(key.FOUND, "{}"))
     return Seen(
-        silent_since_ms=item.get("silent", {}),
-        unready={
-            resource: Unready(since_ms, told, tuple(problems))
-            for resource, (since_ms, told, problems) in item.get("unready", {}).items()
+        ec2={resource: Ec2Word(**word) for resource, word in found.get("ec2", {}).items()},
+        tags=tuple(found.get("tags", ())),
+        episodes={
+            name: Episode(**{**episode, "problem": Problem(**episode["problem"])})
+            for name, episode in found.get("episodes", {}).items()
         },
-        ec2={
-            resource: Ec2Word(at_ms, tuple(drift), refusals, asked_ms)
-            for resource, (at_ms, drift, refusals, asked_ms) in item.get("ec2", {}).items()
-        },
-        answered=item.get("answered", {}),
+        silences={n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)},
     )
 
 
@@ -102,8 +125,7 @@ def _word(item: dict[str, Any], target: str) -> Outside | None:
     why = item.get(f"{target} why", "")
     at_ms = item[f"{target} looked"]
     since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
-    failed_ms = item.get(f"{target} failed", 0)
-    times = (at_ms, since_ms, failed_ms)
+    times = at_ms, since_ms
     if not isinstance(why, str) or not all(isinstance(each, int) for each in times):
         return None
-    return Outside(at_ms, since_ms, why, failed_ms)
+    return Outside(at_ms, since_ms, why)

@@ -52,7 +52,7 @@ def answered(case: Case, keep: Keep) -> Keep | Note:
     ends = address.rival and not rival and keep.rule == "R999"
     if ends:
         holder, it = case.name(address.holder), f"{address.public_ip} ({address.resource})"
-        sentence = f"the challenge of {holder} is over; {holder} keeps {it}"
+        sentence = f"the split-brain is over; {holder} keeps {it}"
     is_news = ends or (rival and not address.rival)
     return Note(keep.rule, sentence, case.rested_on, answers, address.order, quiet=not is_news)
 
@@ -119,7 +119,7 @@ class _Asker:
             return None
         if self.node.nofailover:
             return reasons.TAG
-        if case.now_ms < case.snapshot.paused_until_ms and not case.leads_group(self.node):
+        if case.is_paused and not case.leads_group(self.node):
             return reasons.PAUSED
         if case.address.foreign and (self._is_banned or self.state.for_ms >= LOOKUP_MS):
             return reasons.FOREIGN
@@ -194,6 +194,5 @@ def _another_could_serve(case: Case) -> bool:
         may_run = state.could_run is not False or state.claim is not None
         return may_run and not (before and before.reason == reasons.DENIED)
 
-    is_paused = case.now_ms < case.snapshot.paused_until_ms
     others = (node for node in case.snapshot.own.values() if node is not case.holder)
-    return not is_paused and any(map(could, others))
+    return not case.is_paused and any(map(could, others))

@@ -13,6 +13,7 @@ from eip_arbiter.decision import claims, wrong_moves
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
 from eip_arbiter.decision.policy import MOST_DOUBLINGS, PROMISE_SLACK_MS, REAL_QUORUM, Policy
 from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
+from eip_arbiter.decision.words import ago
 
 
 @dataclass(frozen=True)
@@ -152,19 +153,22 @@ class Case:
 
     def unable(self, node: Node) -> str | None:
         """Why this node could not take over by itself, or None."""
-        failed = f"failed {self.address.resource}" if self.state_on(node) == "failed" else None
+        has_failed = self.state_on(node) == "failed"
+        failed = f"failed to run {self.address.resource}" if has_failed else None
         return self.out_of_service(node) or self.passed_over(node) or failed
 
     def out_of_service(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
         """Why nothing could start on this node, or None; `states` are its Pacemaker's good ones."""
         report = node.report
-        if report is None or not self.is_fresh(node):
-            return "has not reported lately"
-        if claims.instance_goes(node):
-            return f"is {claims.instance_goes(node)}, says EC2"
+        if gone := claims.instance_goes(node):
+            return f"is {gone}, says EC2"
+        if report is None:
+            return "has never reported"
+        if not self.is_fresh(node):
+            return f"stopped reporting {ago(self.now_ms - report.said_at_ms)}"
         if report.pacemaker_state not in states:
-            return f"says that its Pacemaker is {report.pacemaker_state}"
-        return f"is unhealthy ({', '.join(report.failing)})" if report.failing else None
+            return claims.NOT_ONLINE[report.pacemaker_state]
+        return claims.unhealthy(report.failing) if report.failing else None
 
     @cached_property
     def holder_gave_up(self) -> str | None:
@@ -288,6 +292,11 @@ class Case:
         address costs less and less. One that was elsewhere indeed is put right at once again.
         """
         return self.policy.drift_ms << min(self.address.denials, MOST_DOUBLINGS)
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether only orders move the address."""
+        return self.now_ms < self.snapshot.paused_until_ms
 
     @property
     def is_moving_in_time(self) -> bool:

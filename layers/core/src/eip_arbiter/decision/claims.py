@@ -9,11 +9,20 @@ from __future__ import annotations
 
 from eip_arbiter.decision.policy import FRESH_FACTOR, FRESH_SLACK_MS, LATE_MS
 from eip_arbiter.decision.snapshot import GOING_INSTANCE, Address, Node, Phase, Snapshot
+from eip_arbiter.decision.words import quoted
 
 CLAIMING = ("started", "starting")
 RUNNING_PACEMAKER = ("online", "standby", "maintenance", "pending")
 """`pending` is a node that joins: after a heal the holder's Pacemaker says so for seconds while its
 resource runs on, so it is no sign that the holder gave up."""
+NOT_ONLINE = {
+    "standby": "is in standby",
+    "maintenance": "is in maintenance",
+    "pending": "is still joining the cluster",
+    "offline": "does not run Pacemaker",
+    "unknown": "has an agent that cannot read Pacemaker",
+}
+"""Pacemaker's other states, after a node's name."""
 STAMP_MS = 1_000
 MAPPING_MS = 20_000
 """For so long, at the longest that was ever told, no packets may flow by an address that came."""
@@ -61,10 +70,15 @@ def gave_up(node: Node, resource: str) -> str | None:
     if report is None:
         return None
     if report.failing:
-        return f"is unhealthy ({', '.join(report.failing)})"
+        return unhealthy(report.failing)
     if report.pacemaker_state == "offline":
-        return "says that its Pacemaker is offline"
+        return NOT_ONLINE["offline"]
     return {"stopped": "does not run it", "failed": "failed it"}.get(state_on(node, resource))
+
+
+def unhealthy(failing: tuple[str, ...]) -> str:
+    """What a node's health checks say, after its name."""
+    return f"is unhealthy: its agent reports {quoted(*failing)}"
 
 
 def spoke_at_ms(node: Node, resource: str) -> int:

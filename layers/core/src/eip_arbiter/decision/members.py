@@ -64,17 +64,6 @@ def needs_no_tag(snapshot: Snapshot, node: Node, tagged_for: str, now_ms: int) -
     return is_member or any(a.holder == node.instance_id for a in snapshot.addresses.values())
 
 
-def warning(snapshot: Snapshot, stranger: str) -> str:
-    """What people read about a stranger."""
-    cluster, corosync = snapshot.cluster_id, snapshot.membership.strangers.get(stranger, "unknown")
-    return (
-        f"{stranger} (Corosync cluster {corosync}) is tagged for {cluster} but has never met a "
-        f"member, so it gets no address. Stop its agent and take the tag off: `aws ec2 delete-tags "
-        f"--resources {stranger} --tags Key=eip-arbiter:cluster`. To serve from it in an "
-        f"emergency: `eip-arbiter failover {cluster} --to {stranger} --force`"
-    )
-
-
 def _founded(snapshot: Snapshot, report: NodeReport) -> Membership:
     """Waits neither for a grant nor for the peers' reports: a copy's claim would be quicker."""
     node = snapshot.nodes[report.instance_id]

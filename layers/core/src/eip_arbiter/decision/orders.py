@@ -10,6 +10,7 @@ from eip_contract.answer import NO
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import MAPPING_MS
 from eip_arbiter.decision.snapshot import Node, Order, Phase
+from eip_arbiter.decision.words import quoted
 
 SERVED = "served by"
 UNSEEN_MS = 20_000
@@ -75,8 +76,7 @@ def ended(case: Case, order: Order) -> str | None:
 def way_back(case: Case, order: Order) -> Order | None:
     """What follows an order that failed after its grant in a pause, where only orders move."""
     has_moved = any(address.holder == order.target for address in case.group)
-    is_paused = case.now_ms < case.snapshot.paused_until_ms
-    if not (has_moved and is_paused) or order.holder in ("", order.target):
+    if not (has_moved and case.is_paused) or order.holder in ("", order.target):
         return None
     until_ms = case.now_ms + order.until_ms - order.issued_at_ms
     return Order(f"{order.id[:58]}-back", order.holder, False, case.now_ms, until_ms)
@@ -93,7 +93,7 @@ def _in_vain(case: Case, order: Order, target: Node) -> str | None:
     if any(address.is_denied for address in granted):
         return "is refused by EC2: `doctor` says why"
     if progress and progress.id == order.id and progress.state == "failed":
-        return f"does not take over: {progress.detail}"
+        return f"did not take over: its agent reports {quoted(progress.detail)}"
     # The move may have cut the target's own way to AWS.
     if any(case.now_ms - address.changed_at_ms < MAPPING_MS for address in granted):
         return None

@@ -147,7 +147,7 @@ def r070_silent(case: Case) -> Decision | None:
     if not case.holder_is_silent(case.claimant):
         return None
     silent_s = case.holder_silent_ms(case.claimant) / 1000
-    sentence = _to(case, case.claimant, f"{_holder(case)} did not answer for {silent_s:.1f} s")
+    sentence = _to(case, case.claimant, f"{_holder(case)} stopped reporting ({silent_s:.1f} s)")
     taken = wrong_moves.record(case.snapshot, case.address, case.now_ms)
     return Grant("R070", sentence, case.rested_on, case.claimant.instance_id, taken)
 
@@ -187,7 +187,7 @@ def r080_drift(case: Case) -> Decision | None:
     settled_for_ms = holder.report.said_at_ms - case.address.changed_at_ms
     if case.address.phase is not Phase.SETTLED or settled_for_ms <= case.drift_pause_ms:
         return None
-    return _grant(case, "R080", holder, f"{holder.name} holds it, but it was not there (drift)")
+    return _grant(case, "R080", holder, f"somebody had moved it away from {holder.name}")
 
 
 def r072_split_brain(case: Case) -> Decision | None:

@@ -1,4 +1,4 @@
-"""How clusters are, in words: what `status`, `list` and the dashboard say comes from here.
+"""One list of problems for each cluster. Whatever people read of its state comes from here.
 
 Pure but for the protocol of the reader; nothing here decides or moves anything.
 """

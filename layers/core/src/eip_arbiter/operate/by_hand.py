@@ -41,7 +41,7 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
     ec2 = move_command(address.allocation_id, target.interface_id, private_ip, region)
     moves_from = _runs_on(snapshot, resource, target)
     pacemaker = start_command(resource, target.name, moves_from)
-    said = f"the commands that bring {it} to {target.name} by hand were told"
+    said = f"somebody asked for the commands that move {it} to {target.name} by hand"
     line = narrating.line(snapshot, address, now, f"break-glass: {said}{author}")
     is_noted = True
     try:

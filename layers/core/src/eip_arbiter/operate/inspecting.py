@@ -1,4 +1,4 @@
-"""The operator's verbs that only look: `list`, `history`, `plan`, `doctor`; and `break-glass`.
+"""The operator's verbs that move nothing: they look, or silence a problem.
 
 Each answers in words, and in fields that say the same. `events/invoke/` has a sample of each.
 """
@@ -7,47 +7,100 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Protocol
 
 from eip_contract.report import ResourceState
 
+from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.decision import decide, readiness
+from eip_arbiter.decision import decide
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Decision, Grant
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.decision.snapshot import HistoryEntry, Node, Snapshot
+from eip_arbiter.fleet import readiness
+from eip_arbiter.fleet.clusters import Cluster, FleetReader, Judge
+from eip_arbiter.fleet.problems import Served
+from eip_arbiter.fleet.times import clock
 from eip_arbiter.looks import Preflight
+from eip_arbiter.operate import checkup, listing
 from eip_arbiter.operate.by_hand import break_glass
-from eip_arbiter.operate.checkup import ASKING_MS, Asking, checks
-from eip_arbiter.operate.listing import list_clusters
-from eip_arbiter.operate.operations import status
+from eip_arbiter.operate.pausing import ends_at_ms
 from eip_arbiter.operate.requests import RefusedError, Request, known_cluster, known_node
 from eip_arbiter.ports import StoreUnansweredError
 
+USUAL_CLUSTERS, MOST_CLUSTERS = 100, 10_000
+LONGEST_SILENCE_DAYS = 90
 USUAL_LINES, MOST_LINES = 20, 100
+
+
+class Silences(FleetReader, Protocol):
+    """Where operators note which problems nobody is to be told of."""
+
+    def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """Notes until when, by the problems' keys; 0 ends a silence."""
+        ...
 
 
 @dataclass(frozen=True)
 class Inspection:
-    """What the verbs read from."""
+    """What the verbs read from; `options` are as in `Judge`."""
 
     arbiter: Arbiter
-    reader: FleetReader
+    reader: Silences
     looks: Preflight
     region: str = ""
+    options: str = ""
 
     def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:
         """The verbs by their names; each raises `RefusedError` for what it cannot answer."""
         return {
-            "list": lambda payload: list_clusters(self.arbiter, self.reader, payload),
-            "status": lambda payload: status(self.arbiter, payload, self.reader),
+            "list": self.list_clusters,
+            "status": lambda payload: listing.status(*self._cluster(Request("status", payload))),
             "history": self.tell_history,
             "plan": self.plan,
             "doctor": self.doctor,
+            "silence": self.silence,
             "break-glass": lambda payload: break_glass(self.arbiter, self.region, payload),
         }
+
+    @property
+    def _judge(self) -> Judge:
+        return Judge(self.arbiter.policy, self.arbiter.clock, self.options)
+
+    def _cluster(self, fields: Request) -> tuple[Cluster, Snapshot]:
+        snapshot = known_cluster(self.arbiter.store, fields)
+        return self._judge.cluster(snapshot, self.reader.seen(snapshot.cluster_id)), snapshot
+
+    def list_clusters(self, payload: Mapping[str, Any]) -> dict[str, Any]:
+        """The problems of every cluster, the worst first."""
+        fields = Request("list", payload)
+        limit = fields.whole("limit", 1, MOST_CLUSTERS, USUAL_CLUSTERS)
+        fields.complete()
+        return listing.listing(self._judge.fleet(self.reader), limit)
+
+    def doctor(self, payload: Mapping[str, Any]) -> dict[str, Any]:
+        """The problems of one cluster, with what EC2 says now."""
+        snapshot = known_cluster(self.arbiter.store, Request("doctor", payload))
+        seen = self.reader.seen(snapshot.cluster_id)
+        return checkup.doctor(self._judge, self.looks, snapshot, seen)
+
+    def silence(self, payload: Mapping[str, Any]) -> dict[str, Any]:
+        """Nobody is told of a problem and its consequences for a while; `end` ends that."""
+        fields, now = Request("silence", payload), self.arbiter.clock()
+        key, author = fields.key("problem"), fields.author()
+        until_ms = 0 if fields.flag("end") else ends_at_ms(fields, now, LONGEST_SILENCE_DAYS)
+        snapshot = known_cluster(self.arbiter.store, fields)
+        seen = self.reader.seen(snapshot.cluster_id)
+        listed = [problem.key for problem in self._judge.cluster(snapshot, seen).problems]
+        if key not in (*listed, *seen.episodes, *seen.silences):
+            has = f"it has {', '.join(listed) or 'none'}"
+            raise RefusedError(f"{snapshot.cluster_id} has no problem {key}: {has}")
+        over = {name: 0 for name, at_ms in seen.silences.items() if at_ms <= now}
+        self.reader.silence(snapshot.cluster_id, {**over, key: until_ms})
+        sentence = f"{key} is silenced {f'until {clock(until_ms)}' if until_ms else 'no longer'}"
+        self.arbiter.outbox.put([narrating.aside(snapshot, now, f"silence: {sentence}{author}")])
+        return {"outcome": "ok", "until_ms": until_ms or None, "sentence": sentence}
 
     def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """The last moves, refusals and orders of a cluster, newest first."""
@@ -73,27 +126,18 @@ class Inspection:
                 }
                 for line in lines
             ],
-            "sentence": f"the newest line of {snapshot.cluster_id} is of {moment(lines[0].at_ms)}: "
-            f"{lines[0].text}"
+            "sentence": f"{clock(lines[0].at_ms)}: {lines[0].text}"
             if lines
-            else f"nothing is told of {snapshot.cluster_id} yet",
+            else f"{snapshot.cluster_id} has no history yet",
         }
 
     def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """What would become of each address if this node failed now, and why not."""
         fields = Request("plan", payload)
         name = fields.name("node", "the node that would fail")
-        snapshot = known_cluster(self.arbiter.store, fields)
+        cluster, snapshot = self._cluster(fields)
         node = known_node(snapshot, name)
-        seen = self.reader.seen(snapshot.cluster_id)
-        now = self.arbiter.clock()
-        addresses = []
-        for address in snapshot.addresses.values():
-            lasting = seen.unready.get(address.resource)
-            word = seen.ec2.get(address.resource)
-            planned = self._planned(snapshot, address, node, now, word.refusals if word else {})
-            planned["last_look"] = list(lasting.problems) if lasting else []
-            addresses.append(planned)
+        addresses = [_planned(served, node) for served in cluster.addresses]
         return {
             "outcome": "ok",
             "cluster": snapshot.cluster_id,
@@ -102,78 +146,49 @@ class Inspection:
             "sentence": "; ".join(f"{planned['sentence']}" for planned in addresses),
         }
 
-    def _planned(
-        self,
-        snapshot: Snapshot,
-        address: Address,
-        failed: Node,
-        now_ms: int,
-        refusals: Mapping[str, str],
-    ) -> dict[str, Any]:
-        """`refusals`: as EC2 told the watch, by instance id."""
-        case = Case(snapshot, address, self.arbiter.policy, now_ms)
-        answer = {
-            "resource": address.resource,
-            "public_ip": address.public_ip,
-            "from": case.name(address.holder) if address.holder else None,
-        }
-        if address.holder != failed.instance_id:
-            it, holder = f"{address.public_ip} ({address.resource})", case.name(address.holder)
-            sentence = f"if {failed.name} fails now, {it} stays with {holder}"
-            if address.holder:
-                keeps = f"whether Pacemaker keeps {address.resource} running there"
-                sentence += f"; {keeps} without {failed.name} is not checked"
-            nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "why_not": []}
-            return {**answer, **nothing, "sentence": sentence}
-        said = readiness.next_nodes(case, readiness.standbys(case))
-        decision = _decision_after_the_death_of(failed, case, set(said.values()))
-        to = snapshot.nodes[decision.holder].name if isinstance(decision, Grant) else None
-        reasons = {
-            node.instance_id: readiness.unfit(case, node) or refusals.get(node.instance_id)
-            for node in readiness.standbys(case)
-        }
-        unfit = [why for why in reasons.values() if why]
-        astray = () if all(reasons.values()) else readiness.astray(case, reasons)
-        idle = readiness.idle(case)
-        but = next((why for id_, why in refusals.items() if case.name(id_) == to), "")
-        # Where another standby is fit, what speaks against the others is not the reason.
-        why_not = [*readiness.obstacles(case), *([idle] if idle else []), *astray, *unfit]
-        it = f"{address.public_ip} ({address.resource})"
-        # First what comes of it, for whoever reads no further. A move under way goes on first.
-        nobody = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.sentence
-        comes = f"{it} moves to {to}" if to else nobody
-        return {
-            **answer,
-            "to": to,
-            "rule": decision.rule,
-            "pacemaker": said,
-            "why_not": why_not,
-            "sentence": f"if {failed.name} fails now, {comes} ({decision.rule}); "
-            + _started(case, said)
-            + (f"; but {but}" if but else ""),
-        }
 
-    def doctor(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """Every check of the control plane's side, in words."""
-        fields = Request("doctor", payload)
-        policy, clock = self.arbiter.policy, self.arbiter.clock
-        asking = Asking(self.looks, clock, clock() + ASKING_MS)
-        snapshot = known_cluster(self.arbiter.store, fields)
-        found = checks(snapshot, policy, clock(), asking)
-        problems = dict.fromkeys(check.sentence for check in found if not check.ok)
-        return {
-            "outcome": "problems" if problems else "ok",
-            "cluster": snapshot.cluster_id,
-            "checks": [{"check": c.name, "ok": c.ok, "sentence": c.sentence} for c in found],
-            "sentence": "; ".join(problems)
-            or f"{snapshot.cluster_id} is well: all {len(found)} checks hold",
-        }
+def _planned(served: Served, failed: Node) -> dict[str, Any]:
+    case, outlook, address = served.case, served.outlook, served.case.address
+    it, holder = f"{address.public_ip} ({address.resource})", case.name(address.holder)
+    answer = {
+        "resource": address.resource,
+        "public_ip": address.public_ip,
+        "from": holder if address.holder else None,
+    }
+    if case.holder is not failed:
+        sentence = f"if {failed.name} fails now, {it} stays with {holder}"
+        if address.holder:
+            keeps = f"whether Pacemaker keeps {address.resource} running there"
+            sentence += f"; {keeps} without {failed.name} is not checked"
+        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "why_not": []}
+        return {**answer, **nothing, "sentence": sentence}
+    decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
+    to = decision.holder if isinstance(decision, Grant) else None
+    # Where another standby is fit, what speaks against the others is not the reason.
+    unfit = sorted(outlook.reasons, key=lambda instance: instance not in outlook.blamed)
+    why_not = [
+        *([f"{case.snapshot.cluster_id} is paused"] if case.is_paused else []),
+        *filter(None, [outlook.why, served.outage and served.outage.why]),
+        *(f"{case.name(instance)} {outlook.reasons[instance]}" for instance in unfit),
+    ]
+    # First what comes of it, for whoever reads no further. A move under way goes on first.
+    nobody = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.sentence
+    but = f", but {case.name(to)} {outlook.reasons[to]}" if to and to in outlook.reasons else ""
+    comes = f"{it} moves to {case.name(to)}{but}" if to else nobody
+    return {
+        **answer,
+        "to": case.name(to) if to else None,
+        "rule": decision.rule,
+        "pacemaker": dict(outlook.next_nodes),
+        "why_not": why_not,
+        "sentence": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
+    }
 
 
 def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: Snapshot) -> list[HistoryEntry]:
     """The history, newest first, with the lines that wait in the state to get there."""
-    known = {line.version for line in told}
-    waiting = [line for line in snapshot.waiting if line.version not in known]
+    known = {(line.version, line.at_ms) for line in told}
+    waiting = [line for line in snapshot.waiting if (line.version, line.at_ms) not in known]
     return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
 
 
@@ -207,8 +222,8 @@ def _claimed(failed: Node, case: Case, next_names: Collection[str], at_ms: int) 
     """The cluster as it will be when the next node claims and the failed node has been silent."""
     nodes = dict(case.snapshot.nodes)
     for node in readiness.standbys(case):
-        report = node.report
-        is_next = node.name in next_names if next_names else not readiness.unable(case, node)
+        report, is_unable = node.report, case.unable(node) or readiness.left_stopped(case, node)
+        is_next = node.name in next_names if next_names else not is_unable
         if report is None or not is_next:
             continue
         claim = replace(

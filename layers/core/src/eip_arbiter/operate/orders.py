@@ -12,12 +12,13 @@ from typing import Any
 
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision import claims, orders, readiness
+from eip_arbiter.arbitrate.narrating import named
+from eip_arbiter.decision import claims, orders
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Grant
 from eip_arbiter.decision.policy import BY_HAND
 from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot, id_mark
-from eip_arbiter.fleet.checks import named
+from eip_arbiter.fleet import readiness
 from eip_arbiter.operate.requests import (
     OvertakenError,
     RefusedError,
@@ -82,7 +83,11 @@ def order(
         _refuse_order(wish, holder)
         _ask_ec2(arbiter, wish)
         if wish.dry_run:
-            return wish.answer("would-move", f"Pacemaker would move {wish.route}; nothing was done")
+            lifts = f"lift the bans, failures and standby of {wish.target.name}, start the service"
+            does = (
+                f"Pacemaker would {f'{lifts} there, and ' if wish.force else ''}move {wish.route}"
+            )
+            return wish.answer("would-move", f"{does}; nothing was done")
         try:
             after = _write(arbiter, case, wanted, f"{fields.verb}: {_accepted(wish, wanted)}")
         except StoreUnansweredError as error:
@@ -111,7 +116,7 @@ def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     said = f"order {standing.id} ends: it is cancelled"
     _write(arbiter, case, None, f"cancel: {said}{author}")
     follows = "if Pacemaker is already moving the service, the address follows it"
-    follows += " after `resume`" if readiness.holds(case) else ""
+    follows += " after `resume`" if case.is_paused else ""
     return {"outcome": "cancelled", "order": standing.id, "sentence": f"{said}; {follows}"}
 
 
@@ -178,9 +183,7 @@ def _refuse_order(wish: _Wish, holder: str) -> None:
         raise RefusedError(f"{held_by} holds {named(case.address)}, not {holder}")
     if orders.is_served(case, target) and case.ordered.order is None:
         raise RefusedError(f"{target.name} holds {case.address.public_ip} already")
-    other = claims.lost_by(case.snapshot, target, case.now_ms)
-    lost = f"has not reported since {other.name} lost sight of it" if other else None
-    if why := orders.obstacle(case, target, force=True) or lost:
+    if why := orders.obstacle(case, target, force=True) or readiness.absent(case, target):
         way = "if the service runs there without Pacemaker, `move` brings the address"
         raise RefusedError(f"{target.name} {why}, so it cannot take over; {way}")
     # The ban for a refused start is ours, and the order ends it.

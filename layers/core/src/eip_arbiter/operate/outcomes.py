@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from eip_arbiter.arbitrate import narrating
@@ -13,7 +13,8 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims, orders
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Order, Snapshot
-from eip_arbiter.fleet.survey import FleetReader
+from eip_arbiter.fleet.clusters import FleetReader
+from eip_arbiter.fleet.problems import doing
 from eip_arbiter.ports import StoreUnansweredError
 
 LOOK_SECONDS = 0.25
@@ -44,8 +45,8 @@ class Outcomes:
         address = snapshot.addresses.get(resource)
         where = narrating.where(snapshot, address) if address else f"{resource} has no address"
         if _stands(snapshot, order):
-            doing = _doing(snapshot, resource, order)
-            return {"outcome": "accepted", "sentence": f"{doing}; {where}"}
+            going_on = doing(replace(case, snapshot=snapshot), order)
+            return {"outcome": "accepted", "sentence": f"{going_on}; {where}"}
         why = self._why(snapshot, order)
         if not why:
             return {"outcome": "unknown", "sentence": f"the order is over, see `history`; {where}"}
@@ -68,16 +69,3 @@ class Outcomes:
 
 def _stands(snapshot: Snapshot, order: Order) -> bool:
     return any(a.order and a.order.id == order.id for a in snapshot.addresses.values())
-
-
-def _doing(snapshot: Snapshot, resource: str, order: Order) -> str:
-    target = snapshot.nodes.get(order.target)
-    progress = target.report.order if target and target.report else None
-    name = target.name if target else order.target
-    if progress is None:
-        return f"{name} has yet to read the order"
-    if progress.state == "seen":
-        return f"{name} asks its Pacemaker whether it could run {resource}"
-    states = {node.name: claims.state_on(node, resource) for node in snapshot.own.values()}
-    seen = ", ".join(f"{state} on {node}" for node, state in sorted(states.items()))
-    return f"Pacemaker is moving the service to {name}: {resource} is {seen}"

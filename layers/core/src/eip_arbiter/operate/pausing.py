@@ -11,6 +11,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
+from eip_arbiter.decision.policy import DAY_MS
 from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.operate.requests import (
     TRIES,
@@ -22,7 +23,7 @@ from eip_arbiter.operate.requests import (
 )
 from eip_arbiter.ports import PauseSaid
 
-LONGEST_PAUSE_MINUTES = 7 * 24 * 60
+LONGEST_PAUSE_DAYS = 7
 A_TIME = "2026-11-22T23:00:00Z"
 
 
@@ -40,11 +41,11 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     A move that was granted goes on.
     """
     fields, now = Request("pause", payload), arbiter.clock()
-    until_ms = _until(fields, now)
+    until_ms = ends_at_ms(fields, now, LONGEST_PAUSE_DAYS)
     said = fields.said()
     snapshot = known_cluster(arbiter.store, fields)
     cluster, minutes = snapshot.cluster_id, -(-(until_ms - now) // 60_000)
-    moves = "no address moves but by order, and none follows a service that Pacemaker moves"
+    moves = "no automatic failover, and no address follows a service that Pacemaker moves"
     sentence = f"{cluster} is paused for {minutes} min: {moves}"
     replaced = ""
     if snapshot.paused_until_ms > now:
@@ -67,14 +68,14 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _until(fields: Request, now_ms: int) -> int:
-    """When a pause ends: in so many `minutes`, or at a time with its zone."""
+def ends_at_ms(fields: Request, now_ms: int, most_days: int) -> int:
+    """When a pause or a silence ends: in so many `minutes`, or at a time with its zone."""
     by_time, by_minutes = fields.has("until"), fields.has("minutes")
     if by_time and by_minutes:
-        fields.wrong("until is given beside minutes: only one can say when the pause ends")
+        fields.wrong("until is given beside minutes: only one can say when it ends")
         return now_ms
     if not by_time:
-        return now_ms + 60_000 * fields.whole("minutes", 1, LONGEST_PAUSE_MINUTES)
+        return now_ms + 60_000 * fields.whole("minutes", 1, most_days * 24 * 60)
     value = fields.payload["until"]
     try:
         at = datetime.fromisoformat(value) if isinstance(value, str) else None
@@ -89,8 +90,8 @@ def _until(fields: Request, now_ms: int) -> int:
     until_ms = int(at.timestamp() * 1000)
     if until_ms <= now_ms:
         fields.wrong(f"until is {shown(value)}, which is past: it is {moment(now_ms)} now")
-    elif until_ms > now_ms + LONGEST_PAUSE_MINUTES * 60_000:
-        fields.wrong(f"until is {shown(value)}, which is more than seven days ahead")
+    elif until_ms > now_ms + most_days * DAY_MS:
+        fields.wrong(f"until is {shown(value)}, which is more than {most_days} days ahead")
     return until_ms
 
 
@@ -103,9 +104,9 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     author = fields.author()
     snapshot = known_cluster(arbiter.store, fields)
     meant = snapshot.paused_until_ms
-    sentence = f"{snapshot.cluster_id} was not paused; the rules decide, as before"
+    sentence = f"{snapshot.cluster_id} was not paused"
     if meant > now:
-        sentence = f"{snapshot.cluster_id} is decided by the rules again"
+        sentence = f"{snapshot.cluster_id} fails over automatically again"
         who = _in_brackets(snapshot.paused_by)
         sentence += f"; its pause{who} would have ended at {moment(meant)}"
     for _ in range(TRIES):

@@ -10,11 +10,13 @@ from typing import Any
 from eip_contract.fields import NAME, TEXT, shown
 
 from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.words import harmless, quoted
 from eip_arbiter.ports import Committed, LostRace, Store, StoreUnansweredError
 
 A_NAME = "at most 64 letters, digits, dots, dashes and underscores"
 SOME_TEXT = "at most 120 printable ASCII characters"
 MOST_SHOWN = 3
+KEY = re.compile(r"[\w./-]{1,160}\Z", re.ASCII)
 DASHBOARDS_OWN = "widgetContext"
 """CloudWatch adds this field when a button of the dashboard calls the function.
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_about.html
@@ -75,7 +77,11 @@ class Request:
         """Who asks and why; empty if neither is said."""
         by = self._text("by", TEXT, "it names who asks", SOME_TEXT, "")
         reason = self._text("reason", TEXT, "it says why", SOME_TEXT, "")
-        return ": ".join(part for part in (f"by {by}" if by else "", reason) if part)
+        return ": ".join(filter(None, (by and f"by {harmless(by)}", reason and quoted(reason))))
+
+    def key(self, name: str) -> str:
+        """The key of a problem."""
+        return self._text(name, KEY, "it is a problem's key", "such as web/eip/down", None)
 
     def whole(self, name: str, low: int, high: int, default: int | None = None) -> int:
         """A whole number in the range."""

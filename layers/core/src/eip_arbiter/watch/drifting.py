@@ -10,52 +10,28 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.snapshot import Phase, Snapshot
+from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.ports import Association
 
-DESCRIBED_LATE_MS = 60_000
-"""For so long after a change, what EC2 tells of an association may be what was before it."""
+Places = Mapping[str, Association | None]
 
 
-def drift(case: Case, tagged: Mapping[str, Association | None]) -> tuple[str, ...]:
-    """Where EC2 has the address elsewhere than the state says, or not under the cluster's tag.
-
-    What was changed a moment ago is not judged: EC2's descriptions are eventually consistent.
-    """
-    address = case.address
-    if address.allocation_id not in tagged:
-        return (f"EC2 has no {address.public_ip} that is tagged for {case.snapshot.cluster_id}",)
-    where = None if _is_young(case) else elsewhere(case, tagged)
-    return (where,) if where else ()
-
-
-def elsewhere(case: Case, tagged: Mapping[str, Association | None]) -> str | None:
-    """Where EC2 says that the address is, if the state says that it is settled elsewhere."""
-    address, place = case.address, tagged.get(case.address.allocation_id)
-    if case.holder is None or address.phase is Phase.MOVING:
-        return None
-    if place and place.interface_id == case.holder.interface_id:
-        return _misplaced(case, place)
-    where = place.interface_id if place else "nowhere"
-    return f"EC2 has {address.public_ip} at {where}, not at {case.holder.name} (drift)"
+def elsewhere(case: Case, places: Places) -> str:
+    """Where EC2 has it instead; "" also after a change, since EC2's descriptions come late."""
+    address, holder, index = case.address, case.holder, case.address.private_ip_index
+    is_young = case.now_ms - address.changed_at_ms < DESCRIBED_LATE_MS
+    if holder is None or case.is_moving or is_young or address.allocation_id not in places:
+        return ""
+    place = places[address.allocation_id]
+    if place is None or place.interface_id != holder.interface_id:
+        return f"on {place.interface_id}" if place else "nowhere"
+    is_right = holder.lacks(index) or place.private_ip == holder.private_ip(index)
+    return "" if is_right else f"on {place.private_ip} instead of {holder.private_ip(index)}"
 
 
-def _misplaced(case: Case, place: Association) -> str | None:
-    """That an address is on another private address of its node than it belongs to, or None."""
-    index, holder = case.address.private_ip_index, case.holder
-    if holder is None or holder.lacks(index) or place.private_ip == holder.private_ip(index):
-        return None
-    return (
-        f"EC2 has {case.address.public_ip} at {place.private_ip} of {holder.name}, "
-        f"not at {holder.private_ip(index)} (drift)"
-    )
-
-
-def put_in_place(
-    arbiter: Arbiter, snapshot: Snapshot, tagged: Mapping[str, Association | None]
-) -> Snapshot:
+def put_in_place(arbiter: Arbiter, snapshot: Snapshot, places: Places) -> Snapshot:
     """Moves each address back that is elsewhere, and that its node cannot miss.
 
     On another private address of its node EC2 has one that a person associated by hand, naming the
@@ -64,23 +40,11 @@ def put_in_place(
     for resource in snapshot.addresses:
         address = snapshot.addresses[resource]
         case = Case(snapshot, address, arbiter.policy, arbiter.clock())
-        place = tagged.get(address.allocation_id)
-        is_judged = address.phase is Phase.SETTLED and not _is_young(case)
-        if address.allocation_id not in tagged or not is_judged or readiness.holds(case):
+        where, place = elsewhere(case, places), places.get(address.allocation_id)
+        if not where or case.holder is None or case.is_paused:
             continue
-        is_here = place and case.holder and place.interface_id == case.holder.interface_id
-        why = _misplaced(case, place) if place and is_here else _missed_by_nobody(case, tagged)
-        if why:
+        is_here = place and place.interface_id == case.holder.interface_id
+        if is_here or (address.private_ip_index is None and case.claims(case.holder)):
+            why = f"{address.public_ip} goes back to {case.holder.name}: EC2 had it {where}"
             snapshot = arbiter.settler.put_back(snapshot, resource, why)
     return snapshot
-
-
-def _missed_by_nobody(case: Case, tagged: Mapping[str, Association | None]) -> str | None:
-    """That an address left a holder that claims it and is not told so, or None."""
-    is_told = case.address.private_ip_index is not None
-    claimed = case.holder is not None and case.claims(case.holder)
-    return elsewhere(case, tagged) if claimed and not is_told else None
-
-
-def _is_young(case: Case) -> bool:
-    return case.now_ms - case.address.changed_at_ms < DESCRIBED_LATE_MS

@@ -7,17 +7,18 @@ https://docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from eip_contract.answer import DENIED
 
-from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Note
-from eip_arbiter.decision.snapshot import Node
+from eip_arbiter.decision.snapshot import Address, Node
+from eip_arbiter.fleet import readiness
 from eip_arbiter.looks import Ec2Word, Preflight
-from eip_arbiter.ports import THROTTLED, MoveFailedError
+from eip_arbiter.ports import THROTTLED, MoveFailedError, Surveyed
+from eip_arbiter.watch.drifting import elsewhere
 
 PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""
@@ -45,33 +46,48 @@ def without_mended(case: Case, ec2: Preflight) -> Note | None:
 
 @dataclass
 class Rehearsals:
-    """Those of one minute. While an address is being moved, or EC2 throttles, there are none."""
+    """Those of one minute, or of one `doctor`: so many are `left`, and only while `has_time`.
+
+    The first one that EC2 throttles or does not answer is the last; `trouble` says why.
+    """
 
     ec2: Preflight
     left: int = PER_MINUTE
+    has_time: Callable[[], bool] = lambda: True
+    trouble: str = ""
 
-    def refusals(self, case: Case, before: Ec2Word | None) -> tuple[Mapping[str, str], int]:
-        """Why EC2 would refuse the fit standbys, by instance id, and when it was asked.
+    def look(self, case: Case, found: Surveyed, before: Ec2Word | None) -> Ec2Word | None:
+        """What EC2 has against an address, if anything. A refusal stands until the next try."""
+        address, places = case.address, found.of(case.snapshot).places
+        standbys = readiness.standbys(case)
+        nodes = [node for node in standbys if not readiness.unfit(case, node)]
+        # Only a dry run tells why EC2 refuses a move.
+        nodes += [case.holder] if case.holder and address.is_denied else []
+        before = before or Ec2Word()
+        known = {n.instance_id: before.refusals.get(n.instance_id) for n in standbys}
+        codes = self._ask(address, nodes)
+        word = Ec2Word(
+            elsewhere=elsewhere(case, places),
+            untagged=address.allocation_id not in places,
+            untold=found.untold.get(address.kind, ""),
+            refusals={node: code for node, code in (known | codes).items() if code},
+        )
+        return None if word == Ec2Word() else replace(word, at_ms=case.now_ms)
 
-        `before` is what is remembered: it stands until EC2 is asked again, of each standby.
-        """
-        known = (before.refusals, before.asked_ms) if before else ({}, 0)
-        fit = [node for node in readiness.standbys(case) if not readiness.unfit(case, node)]
-        calls = len(case.address.allocation_id.split(","))  # an Elastic IP, or each route table
-        if not fit or self.left < len(fit) * calls:
-            return known
-        address, asked = case.address, {node.instance_id for node in fit}
-        found = {node: why for node, why in known[0].items() if node not in asked}
-        for node in fit:
+    def _ask(self, address: Address, nodes: list[Node]) -> dict[str, str | None]:
+        codes = {}
+        calls = len(address.allocation_id.split(","))  # an Elastic IP, or each route table
+        for node in nodes if self.left >= len(nodes) * calls else ():
+            self.left -= calls
             private_ip = node.private_ip(address.private_ip_index)
             try:
-                refusal = self.ec2.dry_run(address.allocation_id, node.interface_id, private_ip)
+                if not self.has_time():
+                    raise MoveFailedError("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
+                code = self.ec2.dry_run(address.allocation_id, node.interface_id, private_ip)
             except MoveFailedError as unanswered:
-                refusal = unanswered.code
-            self.left -= calls
-            if refusal in THROTTLED:
-                self.left = 0
-                return known
-            if refusal:
-                found[node.instance_id] = f"EC2 would not move it to {node.name}: {refusal}"
-        return found, case.now_ms
+                code, self.trouble = None, unanswered.code
+            if self.trouble or code in THROTTLED:
+                self.left, self.trouble = 0, self.trouble or str(code)
+                break
+            codes[node.instance_id] = code
+        return codes

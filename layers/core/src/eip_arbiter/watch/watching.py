@@ -1,30 +1,26 @@
-"""What is looked at each minute: readiness, silence, drift, and moves that nobody carries on.
-
-A report drives the arbiter; where none comes, this does. It tells of a condition when it begins, so
-it remembers what it saw of each cluster the last time.
-"""
+"""One run of the per-minute check. A report drives the arbiter; where none comes, this does."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import gcd
 from typing import Protocol
 
-from eip_arbiter.arbitrate import announcing
+from eip_arbiter.arbitrate import narrating
+from eip_arbiter.arbitrate.announcing import HEARTBEAT, Announcement
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision import readiness
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
-from eip_arbiter.fleet.survey import NO_STATE, FleetReader
-from eip_arbiter.looks import Ec2Word, Outside, Preflight, Seen, Unready
-from eip_arbiter.ports import Association
-from eip_arbiter.watch.comparing import as_tagged, read_tags
-from eip_arbiter.watch.drifting import drift, put_in_place
-from eip_arbiter.watch.levels import holder_is_silent, levels
-from eip_arbiter.watch.reaching import tell_answers
+from eip_arbiter.decision.snapshot import Phase, Snapshot
+from eip_arbiter.decision.words import lasting
+from eip_arbiter.fleet.clusters import NO_STATE, Cluster, FleetReader, Judge, Read
+from eip_arbiter.looks import Preflight, Seen
+from eip_arbiter.problem import AT_RISK, DOWN
+from eip_arbiter.watch.comparing import Tags, as_tagged, read_tags
+from eip_arbiter.watch.drifting import put_in_place
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, without_mended
+from eip_arbiter.watch.telling import told
 
 RUN_MS = 40_000
 """So much of the function's time is for all clusters."""
@@ -33,186 +29,142 @@ IN_TURN = PER_MINUTE // 2
 MINUTE_MS = 60_000
 STUCK_MS = 10 * MINUTE_MS
 """A move that EC2 has not made for so long keeps nobody's dry runs waiting any more."""
-RETIRED_MS = 60 * MINUTE_MS
-"""An address without a tag of which no node spoke for so long is taken for retired."""
+AWAY_MS = 150_000
+"""Between two runs: more than one is missing."""
 
 
 class WatchMemory(FleetReader, Protocol):
     """What the watch remembers from one minute to the next."""
+
+    def ran(self, at_ms: int) -> int:
+        """Remembers this run; gives the time of the one before, 0 for none."""
+        ...
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are, even after their tags are gone."""
         ...
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
-        """Remembers what a look found."""
+        """Remembers what a look found, but not the silences, which operators write."""
         ...
 
 
 @dataclass(frozen=True)
 class Watch:
-    """One run looks at every cluster; `gauges` writes metrics."""
+    """One run looks at every cluster; `gauges` writes metrics, `options` are as in `Judge`."""
 
     arbiter: Arbiter
     preflight: Preflight
     memory: WatchMemory
     gauges: Callable[[Mapping[str, float]], None]
+    options: str = ""
 
     def run(self) -> dict[str, int]:
-        """Carries on what no report carries on, and looks; returns how many it looked at.
+        """Returns how many clusters it looked at, and how many addresses would not fail over.
 
-        What fails at one cluster is raised once the others were looked at.
+        What fails at EC2 or at one cluster is raised once the others were looked at.
         """
-        began = self.arbiter.clock()
-        tags = read_tags(self.preflight, self.arbiter.telemetry)
-        known, outside = self.memory.clusters(), self.memory.outside()
-        every = known | tags.addresses.clusters.keys()
-        found: dict[str, Counter[str]] = {}
-        unknown: set[str] = set()
-        gone: set[str] = set()
-        failed: Exception | None = tags.failed
-        rehearsals, ordered = Rehearsals(self.preflight), _in_turn(every, began)
+        arbiter, began = self.arbiter, self.arbiter.clock()
+        away_ms = began - (self.memory.ran(began) or began)
+        # First, so that it comes at the same second of each minute.
+        arbiter.announcer.announce(Announcement(HEARTBEAT, {"at_ms": began, "quiet": True}))
+        arbiter.announcer.send()
+        tags, known = read_tags(self.preflight, arbiter.telemetry), self.memory.clusters()
+        ordered = _in_turn(known | set(tags.owners.values()), began)
+        run = _Run(self, tags, away_ms, Rehearsals(self.preflight))
+        found, unchecked, failed = list[Cluster](), 0, list[Exception]()
         for number, read in enumerate(self.memory.read(ordered)):
-            cluster_id, snapshot = read.cluster_id, read.snapshot
-            if self.arbiter.clock() - began > RUN_MS:
-                unknown.update(ordered[number:])
-                self.arbiter.telemetry.failed(
-                    f"no time for {len(unknown)} of {len(ordered)} clusters: raise WatchMemory"
-                )
+            left = len(ordered) - number
+            if arbiter.clock() - began > RUN_MS:
+                unchecked += left
+                said = f"no time for {left} of {len(ordered)} clusters: raise WatchMemory"
+                arbiter.telemetry.failed(said)
                 break
             try:
-                if snapshot is None and read.why != NO_STATE:
-                    # Read alone, so that trouble with one cluster stays its own.
-                    snapshot = self.arbiter.store.read(cluster_id)
-                if snapshot is None:
-                    continue  # another stack's cluster, or none of its nodes has reported yet
-                snapshot, untold = as_tagged(snapshot, tags, self.arbiter.registry)
-                places = tags.addresses.of(snapshot).places
-                snapshot = put_in_place(self.arbiter, self.arbiter.on_snapshot(snapshot), places)
-                if _is_moving(snapshot, self.arbiter.clock()):
-                    rehearsals.left = 0
-                is_its_turn = len(ordered) - number <= IN_TURN
-                rehearsed = rehearsals if is_its_turn else Rehearsals(self.preflight, left=0)
-                before = read.seen if read.snapshot else self.memory.seen(cluster_id)
-                found[cluster_id] = self._look(
-                    snapshot, places, untold, outside, rehearsed, before=before
-                )
-                if self._is_gone(snapshot, places):
-                    gone.add(cluster_id)
+                found += run.look(read, is_its_turn=left <= IN_TURN)
             except Exception as error:  # noqa: BLE001 - raised below
-                failed = error
-                unknown.add(cluster_id)
-                self.arbiter.telemetry.failed(
-                    f"{cluster_id} could not be looked at: {type(error).__name__}: {error}",
-                    cluster=cluster_id,
-                )
-        self.arbiter.announcer.send()
-        now_known = (known | found.keys()) - gone
+                unchecked, failed = unchecked + 1, [*failed, error]
+                said = f"{read.cluster_id} was not checked: {type(error).__name__}: {error}"
+                arbiter.telemetry.failed(said, cluster=read.cluster_id)
+        # One without addresses is looked at again once one is tagged.
+        gone = {cluster.cluster_id for cluster in found if not cluster.addresses}
+        now_known = (known | {cluster.cluster_id for cluster in found}) - gone
         if now_known != known:
             self.memory.keep_clusters(now_known)
-        # Nobody can say that a cluster that could not be looked at is ready ...
-        total = sum(found.values(), levels(not_ready=len(unknown)))
-        # ... nor that it has no other trouble: without a value an alarm stays as it is.
-        self.gauges({name: total[name] for name in levels() if total[name] or not unknown})
-        if failed:
-            raise failed
-        return {"clusters": len(found), "not_ready": total["NotReady"]}
+        counts = Counter(cluster.severity for cluster in found)
+        unchecked = max(len(ordered), 1) if tags.failed else unchecked
+        self.gauges({"Down": counts[DOWN], "AtRisk": counts[AT_RISK], "Unchecked": unchecked})
+        if failed or tags.failed:
+            raise tags.failed or failed[0]
+        not_ready = sum(each.failover != "yes" for one in found for each in one.addresses)
+        return {"clusters": len(found), "not_ready": not_ready}
 
-    def _look(
-        self,
-        snapshot: Snapshot,
-        tagged: Mapping[str, Association | None],
-        untold: tuple[str, ...],
-        outside: Mapping[str, Outside],
-        rehearsals: Rehearsals,
-        *,
-        before: Seen,
-    ) -> Counter[str]:
-        """Tells what began at the cluster's addresses; returns what is so of it."""
-        silent, unready, ec2, cases = {}, {}, {}, list[Case]()
-        for resource, address in snapshot.addresses.items():
-            case = Case(snapshot, address, self.arbiter.policy, self.arbiter.clock())
-            if retired(case, tagged):
-                if resource in before.unready:
-                    self._retired(case)
-                continue
-            cases.append(case)
-            if note := without_mended(case, self.preflight):
-                self.arbiter.commit(snapshot, address, note)
-            if holder_is_silent(case):
-                since_ms = self._silent(case, before.silent_since_ms.get(resource))
-                silent.update({} if since_ms is None else {resource: since_ms})
-            refusals, asked_ms = rehearsals.refusals(case, before.ec2.get(resource))
-            word = Ec2Word(case.now_ms, (*drift(case, tagged), *untold), refusals, asked_ms)
-            if word.drift or word.refusals:
-                ec2[resource] = word
-            found = (*word.drift, *readiness.problems(case, word.refusals))
-            if found:
-                unready[resource] = self._unready(case, found, before.unready.get(resource))
-            elif resource in before.unready:
-                ready = f"a failover of {_it(address)} would work again"
-                self.arbiter.telemetry.decided("ready", ready, cluster=snapshot.cluster_id)
-        answered = tell_answers(self.arbiter, snapshot, outside, before.answered)
-        seen = Seen(silent, unready, ec2, answered)
+
+@dataclass(frozen=True)
+class _Run:
+    """What is the same for all clusters of a run; `away_ms` have passed since the last one."""
+
+    watch: Watch
+    tags: Tags
+    away_ms: int
+    rehearsals: Rehearsals
+
+    def look(self, read: Read, *, is_its_turn: bool) -> list[Cluster]:
+        """How a cluster is; nothing for another stack's, or while no node has reported."""
+        arbiter, memory = self.watch.arbiter, self.watch.memory
+        snapshot, before = read.snapshot, read.seen
+        if snapshot is None and read.why != NO_STATE:
+            # Read alone, so that trouble with one cluster stays its own.
+            snapshot, before = arbiter.store.read(read.cluster_id), memory.seen(read.cluster_id)
+        if snapshot is None:
+            return []
+        snapshot, seen = self._compare(snapshot, before, is_its_turn=is_its_turn)
+        cluster = Judge(arbiter.policy, arbiter.clock, self.watch.options).cluster(snapshot, seen)
+        seen = self._tell(cluster, snapshot, seen)
         if seen != before:
-            self.memory.keep_seen(snapshot.cluster_id, seen)
-        return levels(cases, len(unready))
+            memory.keep_seen(snapshot.cluster_id, seen)
+        return [cluster]
 
-    def _is_gone(self, snapshot: Snapshot, tagged: Mapping[str, Association | None]) -> bool:
-        """Whether all of a cluster is retired: it is looked at again once an address is tagged."""
-        policy, now = self.arbiter.policy, self.arbiter.clock()
-        cases = [Case(snapshot, address, policy, now) for address in snapshot.addresses.values()]
-        return not tagged and all(retired(case, tagged) for case in cases)
+    def _compare(
+        self, snapshot: Snapshot, before: Seen, *, is_its_turn: bool
+    ) -> tuple[Snapshot, Seen]:
+        """Has the rules decide and asks EC2; what it does not tell stays as it was."""
+        arbiter, preflight, surveyed = self.watch.arbiter, self.watch.preflight, self.tags.addresses
+        if surveyed is None:
+            return arbiter.on_snapshot(snapshot), before
+        snapshot, waits = as_tagged(snapshot, self.tags, surveyed.of(snapshot), arbiter.registry)
+        places = surveyed.of(snapshot).places
+        snapshot = put_in_place(arbiter, arbiter.on_snapshot(snapshot), places)
+        if _is_moving(snapshot, arbiter.clock()):
+            self.rehearsals.left = 0
+        rehearsals, words = self.rehearsals if is_its_turn else Rehearsals(preflight, left=0), {}
+        for resource, address in snapshot.addresses.items():
+            case = Case(snapshot, address, arbiter.policy, arbiter.clock())
+            if note := without_mended(case, preflight):
+                arbiter.commit(snapshot, address, note)
+            if word := rehearsals.look(case, surveyed, before.ec2.get(resource)):
+                words[resource] = word
+        return snapshot, replace(before, ec2=words, tags=before.tags if waits is None else waits)
 
-    def _retired(self, case: Case) -> None:
-        sentence = (
-            f"{_it(case.address)} is retired: EC2 has no tag of {case.snapshot.cluster_id} on it, "
-            "and no node speaks of its resource"
-        )
-        self.arbiter.telemetry.decided("retired", sentence, cluster=case.snapshot.cluster_id)
-
-    def _silent(self, case: Case, since_ms: int | None) -> int | None:
-        """Tells of the holder's silence when it begins; returns since when, None if left out."""
-        snapshot, address, now = case.snapshot, case.address, case.now_ms
-        if since_ms is not None:
-            return since_ms
-        claimed = case.claimant
-        sentence = (
-            f"{case.name(address.holder)} holds {_it(address)} and has not reported in time; "
-            + (f"{claimed.name} claims it" if claimed else "no other node claims it, so it stays")
-        )
-        self.arbiter.telemetry.decided("silent", sentence, cluster=snapshot.cluster_id)
-        silent_ms = now - case.holder_owes_since_ms
-        told = self.arbiter.announcer.announce(
-            announcing.holder_silent(snapshot, address, sentence, now, silent_ms)
-        )
-        return now if told else None
-
-    def _unready(self, case: Case, found: tuple[str, ...], before: Unready | None) -> Unready:
-        """Tells at the second look in a row, as a failover under way is over by then.
-
-        What gets worse is told again: whoever paused the cluster knew of that, and of no more.
-        """
-        if before is None:
-            return Unready(case.now_ms, told=0, problems=found)
-        told, (badness, verdict) = before.told, _verdict(case, found)
-        if badness > told:
-            snapshot, address = case.snapshot, case.address
-            sentence = f"{verdict}: {'; '.join(found)}"
-            self.arbiter.telemetry.decided("not ready", sentence, cluster=snapshot.cluster_id)
-            notice = announcing.not_ready(snapshot, address, found, sentence, case.now_ms)
-            told = badness if self.arbiter.announcer.announce(notice) else told
-        return Unready(before.since_ms, told, problems=found)
-
-
-def _verdict(case: Case, found: tuple[str, ...]) -> tuple[int, str]:
-    """How bad the problems that were found are together, from 1 on, and what they amount to."""
-    it = _it(case.address)
-    if readiness.order_works(case, found):
-        return 1, f"{it} would not fail over by itself now, an order still works"
-    if readiness.is_unknown(case, found):
-        return 2, f"nobody knows whether a failover of {it} would work now"
-    return 3, f"a failover of {it} would not work now"
+    def _tell(self, cluster: Cluster, snapshot: Snapshot, seen: Seen) -> Seen:
+        """Tells people and the history. What was not sent is told again in a minute."""
+        arbiter, now_ms = self.watch.arbiter, self.watch.arbiter.clock()
+        episodes, news = told(cluster, seen, now_ms)
+        lines = [f"{each.detail['sentence']} {each.detail['why']}".rstrip() for each in news]
+        if self.away_ms > AWAY_MS:
+            # The nodes may not have been heard yet: their silence is the arbiter's own.
+            episodes, news = dict(seen.episodes), []
+            lines = [f"The control plane was away for up to {lasting(self.away_ms)}."]
+        for each in news:
+            arbiter.announcer.announce(each)
+        if not arbiter.announcer.send():
+            return seen
+        entries = []
+        for number, text in enumerate(lines):
+            arbiter.telemetry.decided("problem", text, cluster=snapshot.cluster_id)
+            entries.append(narrating.aside(snapshot, now_ms + number, f"problem: {text}"))
+        arbiter.outbox.put(entries)
+        return replace(seen, episodes=episodes)
 
 
 def _in_turn(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
@@ -236,22 +188,3 @@ def _is_moving(snapshot: Snapshot, now_ms: int) -> bool:
         and (address.throttled or now_ms - address.changed_at_ms < STUCK_MS)
         for address in snapshot.addresses.values()
     )
-
-
-def retired(case: Case, tagged: Mapping[str, Association | None]) -> bool:
-    """Whether the address was given up on purpose: untagged, and long unknown to every Pacemaker.
-
-    What is only broken says so in one of the two ways for an hour at least, and was told by then.
-    """
-    if case.address.allocation_id in tagged:
-        return False
-    reports = [node.report for node in case.snapshot.own.values() if node.report]
-    return not any(
-        case.now_ms - report.said_at_ms < RETIRED_MS
-        and (report.pacemaker_state != "online" or case.address.resource in report.resources)
-        for report in reports
-    )
-
-
-def _it(address: Address) -> str:
-    return f"{address.public_ip} ({address.resource})"

@@ -11,26 +11,34 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
-from eip_arbiter.decision.snapshot import Order
-from eip_arbiter.fleet.addresses import AddressState
-from eip_arbiter.fleet.clusters import ClusterState
-from eip_arbiter.fleet.times import until
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.snapshot import Node
+from eip_arbiter.problem import Problem
 from eip_arbiter.widget.markup import Element, element
 
 BY = "a dashboard button"
 """CloudWatch does not tell the function who pressed it; CloudTrail knows."""
-PAUSE_MINUTES = 60
-Look = Literal["", "main", "link"]
-
-
-@dataclass(frozen=True, slots=True)
-class Target:
-    """A node that an order may send an address to."""
-
-    name: str
-    instance_id: str
+_VERBS = {
+    "failover": (
+        "Force a failover to {target}",
+        "Pacemaker lifts the bans, failures and standby of {target}, and starts the service there.",
+    ),
+    "switchover": (
+        "Switch over to {name}",
+        "Pacemaker moves the service, and the address follows: connections break for some seconds.",
+    ),
+    "cancel": (
+        "Cancel the move",
+        "If Pacemaker has already moved the service, the address follows.",
+    ),
+    "pause": ("Pause for 1 hour", "No address moves by itself then, not even if a node dies."),
+    "resume": ("Resume now", "An address may move right away."),
+    "forget": ("Forget {node}", "The arbiter no longer counts on this instance."),
+    "silence": ("Silence for a day", "Nobody is told of this problem or its consequences then."),
+}
+"""The label of each verb that changes something, and what is said before it does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,78 +59,37 @@ class Buttons:
         )
         return element("span", _button(label, "link"), action)
 
-    def order(self, cluster: ClusterState, address: AddressState, target: Target) -> Element:
-        """Sends the service to a node.
+    def cure(self, problem: Problem) -> list[Element]:
+        """What ends a problem, where a button can; and for one that is told, its silence."""
+        asked = [problem.request] if problem.request["verb"] in _VERBS else []
+        if problem.kind not in ("pause", "order", "unreadable") and not problem.silenced_until_ms:
+            asked.append({"verb": "silence", "problem": problem.key, "minutes": 24 * 60})
+        return [self.verb(problem.cluster, request, problem.sentence) for request in asked]
 
-        Pressed twice on the same page it is one order, by its request id. That has the page's
-        time: a button whose order came to nothing is not dead for good.
-        """
-        request = {
-            "verb": "switchover",
-            "cluster": cluster.cluster_id,
-            "resource": address.resource,
-            "holder": address.holder or "nobody",
-            "target": target.instance_id,
-            "request_id": f"dashboard-{self.now_ms // 1000}-{target.instance_id}",
-            "wait_seconds": 0,
-        }
-        ask = (
-            f"Switch {address.public_ip} ({address.resource}) over from {request['holder']} to "
-            f"{target.name}? Now: {_now(address)}. Pacemaker starts the service on {target.name}, "
-            "and the address follows: connections break for some seconds."
-        )
-        return self._verb(f"Switch over to {target.name}", request, ask, "main")
+    def switch(self, case: Case, target: Node, name: str, now: str) -> Element:
+        """Sends the service to a node, unless it has left the holder that the page shows."""
+        ends = {"holder": case.name(case.address.holder), "target": target.instance_id}
+        request = {"verb": "switchover", "resource": case.address.resource, **ends}
+        return self.verb(case.snapshot.cluster_id, request, now, name)
 
-    def cancel(self, cluster: ClusterState, address: AddressState, order: Order) -> Element:
-        """Takes a standing order back."""
-        about = {"cluster": cluster.cluster_id, "resource": address.resource, "order": order.id}
-        ask = (
-            f"Cancel order {order.id}? Now: {_now(address)}. If Pacemaker is already moving the "
-            "service, the address follows it."
-        )
-        return self._verb("Cancel the order", {"verb": "cancel", **about}, ask)
-
-    def pause(self, cluster: ClusterState) -> Element:
-        """Holds automatic moves back for an hour."""
-        request = {"verb": "pause", "cluster": cluster.cluster_id, "minutes": PAUSE_MINUTES}
-        now = cluster.needs[0] if cluster.needs else "nothing is wrong"
-        ask = (
-            f"Pause {cluster.cluster_id} for one hour? Now: {now}. During the pause no address "
-            "moves by itself, not even if a node dies. Your own orders still work."
-        )
-        return self._verb("Pause for 1 hour", request, ask)
-
-    def resume(self, cluster: ClusterState) -> Element:
-        """Ends a pause."""
-        request = {"verb": "resume", "cluster": cluster.cluster_id}
-        ends = until(cluster.paused_until_ms or 0, self.now_ms)
-        ask = (
-            f"Resume {cluster.cluster_id}? Now: it is paused until {ends}. The rules decide again "
-            "at once, so an address may move right away."
-        )
-        return self._verb("Resume now", request, ask)
-
-    def _verb(
-        self, label: str, request: Mapping[str, Any], confirmation: str, look: Look = ""
-    ) -> Element:
+    def verb(self, cluster: str, request: Mapping[str, Any], now: str, name: str = "") -> Element:
+        """Calls the operate function after a question, which says what is true `now`."""
+        label, does = (text.format(name=name, **request) for text in _VERBS[request["verb"]])
+        payload = {**request, "cluster": cluster, "by": BY}
+        if "target" in request:
+            # Pressed twice it is one order. With the page's time, a button is not dead for good.
+            once = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
+            payload |= {"request_id": once, "wait_seconds": 0}
         action = element(
             "cwdb-action",
-            json.dumps({**request, "by": BY}),
+            json.dumps(payload),
             action="call",
             display="popup",
-            confirmation=confirmation,
+            confirmation=f"{label}? {now} {does}",
             endpoint=self.operate_arn,
         )
-        return element("span", _button(label, look), action)
+        return element("span", _button(label, "main" if "target" in request else ""), action)
 
 
-def _button(label: str, look: Look) -> Element:
-    inner = element("button", label, type="button")
-    return element("span", inner, class_=look) if look else element("span", inner)
-
-
-def _now(address: AddressState) -> str:
-    """What is true at this moment, for the question before an order."""
-    where = f"{address.holder} has it" if address.holder else "no node has it"
-    says = address.readiness.says
-    return f"{where}, {address.condition.says}; {says[0].lower()}{says[1:]}"
+def _button(label: str, look: str) -> Element:
+    return element("span", element("button", label, type="button"), class_=look)

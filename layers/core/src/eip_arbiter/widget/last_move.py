@@ -1,80 +1,54 @@
-"""The last move of a cluster as a line of time, from the last word of the old node to service."""
+"""The last move of a cluster as a line of time, from the old node's last report to service."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.snapshot import HistoryEntry, Phase
-from eip_arbiter.fleet.checks import said_since_ms
+from eip_arbiter.decision.snapshot import HistoryEntry
+from eip_arbiter.fleet.readiness import chance
+from eip_arbiter.fleet.times import clock
+from eip_arbiter.widget.markup import Element, element
 
-ORDERS = ("failover", "switchover")
 LATELY_MS = 600_000
-"""What was longer before the grant is no part of the move."""
+"""What was longer before the decision is no part of the move."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stage:
-    """Something that happened on the way, by the arbiter's clock."""
-
-    at_ms: int
-    what: str
-
-
-def last_grant(lines: Sequence[HistoryEntry]) -> HistoryEntry | None:
-    """The newest grant among the lines, which are newest first."""
-    return next((line for line in lines if line.kind == "grant"), None)
-
-
-def stages(grant: HistoryEntry, lines: Sequence[HistoryEntry], case: Case) -> list[Stage]:
-    """What is known of the grant's way, in the order of time.
-
-    The reports that were known at the grant are its evidence; what came after is in the state,
-    as long as the grant is in force.
-    """
-    holds = case.address.term == grant.term and case.address.holder
-    found = [*_ordered(grant, lines), *_heard(grant, case.address.holder if holds else None)]
-    found.append(Stage(grant.at_ms, f"granted by {grant.rule}"))
-    if holds and case.holder:
-        if case.address.phase is Phase.SETTLED:
-            found.append(Stage(case.address.changed_at_ms, "EC2 has moved it"))
-        runs_ms = said_since_ms(case, case.holder)
-        if case.state_on(case.holder) == "started" and runs_ms >= grant.at_ms:
-            served = f"{case.holder.name} runs {case.address.resource}"
-            found.append(Stage(max(runs_ms, case.address.changed_at_ms), served))
-    return sorted(
-        (stage for stage in found if stage.at_ms > grant.at_ms - LATELY_MS),
-        key=lambda stage: stage.at_ms,
-    )
+def last_move(lines: Sequence[HistoryEntry], cases: Sequence[Case]) -> list[Element]:
+    """Its reason, and its stages with the time since the one before; nothing without a move."""
+    grant = next((line for line in lines if line.kind == "grant"), None)
+    case = next((c for c in cases if grant and c.address.resource == grant.resource), None)
+    if grant is None or case is None:
+        return []
+    stages = sorted(_stages(grant, lines, case), key=lambda stage: stage[0])
+    steps, before_ms = [], 0
+    for at_ms, what in (stage for stage in stages if stage[0] > grant.at_ms - LATELY_MS):
+        after = f"+{(at_ms - before_ms) / 1000:.2f} s" if before_ms else clock(at_ms)
+        steps.append(element("li", element("div", after, class_="dim"), what))
+        before_ms = at_ms
+    reason = element("p", f"Reason: {grant.text.partition(': ')[2]}.")
+    return [reason, element("ol", *steps, class_="time")]
 
 
-def _ordered(grant: HistoryEntry, lines: Sequence[HistoryEntry]) -> list[Stage]:
-    """The order that led to it, if one did."""
-    before = [
-        line
-        for line in lines
-        if line.resource == grant.resource
-        and line.rule in ORDERS
-        and line.term == grant.term - 1
-        and line.at_ms <= grant.at_ms
-    ]
-    return [Stage(line.at_ms, f"{line.rule} ordered") for line in before[:1]]
-
-
-def _heard(grant: HistoryEntry, holder: str | None) -> list[Stage]:
-    """The last word of the node that ran it before, and the claim of the one that got it."""
-    found, former = [], list[Stage]()
-    for instance_id, report in json.loads(grant.evidence or "{}").items():
-        state = report.get("resources", {}).get(grant.resource, "unknown")
-        at_ms = report.get("received_at_ms", 0) - report.get("late_ms", 0)
-        name = report.get("node", instance_id)
-        if instance_id == holder:
-            if state in {"starting", "started"}:
-                found.append(Stage(at_ms, f"{name} claims it"))
-        elif state == "started":
-            former.insert(0, Stage(at_ms, f"last word of {name}"))
-        elif state == "stopped":
-            former.append(Stage(at_ms, f"{name} says it is stopped"))
-    return [*former[:1], *found]
+def _stages(
+    grant: HistoryEntry, lines: Sequence[HistoryEntry], case: Case
+) -> Iterator[tuple[int, str]]:
+    """The reports that were known then are its evidence; what came after is in the state."""
+    address, before = case.address, (grant.resource, grant.term - 1)
+    orders = [each for each in lines if each.rule in ("failover", "switchover")]
+    for order in [each for each in orders if (each.resource, each.term) == before][:1]:
+        yield order.at_ms, f"{order.rule} requested"
+    for instance, report in json.loads(grant.evidence or "{}").items():
+        state, name = report["resources"].get(grant.resource), report["node"]
+        at_ms = report["received_at_ms"] - report["late_ms"]
+        if state in ("starting", "started"):
+            is_new = instance == address.holder
+            yield at_ms, f"{name} asked for the address" if is_new else f"last report of {name}"
+    yield grant.at_ms, "decided"
+    if address.term == grant.term and case.holder and case.holder.report:
+        yield from [] if case.is_moving else [(address.changed_at_ms, "EC2 moved it")]
+        said = chance(case, case.holder)
+        runs_ms = case.holder.report.said_at_ms - said.for_ms
+        if said.state == "started" and runs_ms >= grant.at_ms:
+            yield max(runs_ms, address.changed_at_ms), f"{case.holder.name} runs {address.resource}"

@@ -6,6 +6,7 @@ Names and sentences on the page come from nodes and from operators, so no text r
 from __future__ import annotations
 
 import html
+from collections.abc import Iterable
 
 
 class Element(str):
@@ -28,9 +29,9 @@ def together(*children: str) -> Element:
     return Element("".join(c if isinstance(c, Element) else html.escape(c) for c in children))
 
 
-def prose(text: str) -> Element:
-    """A sentence; what it has between backticks is something to type."""
-    parts = text.split("`")
-    if text.count("`") % 2:
-        return together(text)
-    return together(*(element("code", part) if at % 2 else part for at, part in enumerate(parts)))
+def table(
+    columns: Iterable[Element], rows: Iterable[Element], *more: Element, **how: str
+) -> Element:
+    """A table with a head; `more` comes before it, such as a caption."""
+    head = element("thead", element("tr", *columns))
+    return element("table", *more, head, element("tbody", *rows), **how)

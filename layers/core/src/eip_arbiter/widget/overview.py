@@ -4,130 +4,75 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from eip_arbiter.fleet.addresses import STATES, AddressState, Failover, State
-from eip_arbiter.fleet.clusters import ClusterState
-from eip_arbiter.fleet.survey import Fleet
-from eip_arbiter.fleet.times import clock, lasting
+from eip_arbiter.decision.words import lasting
+from eip_arbiter.fleet.clusters import Cluster, Fleet
+from eip_arbiter.fleet.problems import Served
+from eip_arbiter.fleet.times import clock
 from eip_arbiter.widget.buttons import Buttons
-from eip_arbiter.widget.markup import Element, element, prose
-from eip_arbiter.widget.nodes import labels
-from eip_arbiter.widget.style import TONES, state_word
+from eip_arbiter.widget.markup import Element, element, table
+from eip_arbiter.widget.picture import labels
+from eip_arbiter.widget.style import FAILOVERS, TONES, state_word
 
 MOST_ROWS = 500
 """Lambda answers with 6 MB at the most, and no person reads as many lines."""
 FEW = 20
 """So many clusters that are ok need not be folded."""
-COLUMNS = (
-    ("State", "96px"),
-    ("Cluster", "16%"),
-    ("Address", "122px"),
-    ("Active node", "11%"),
-    ("Since", "72px"),
-    ("Failover", "118px"),
-    ("What needs a person", "auto"),
-)
-COUNTED: dict[State, str] = {"critical": "critical", "warning": "with a warning", "ok": "ok"}
-FAILOVERS: dict[Failover, tuple[str, str]] = {
-    "yes": ("good", "would work"),
-    "no": ("bad", "would not work"),
-    "unknown": ("warn", "unknown"),
-    "by order only": ("warn", "by order only"),
-}
+COLUMNS = {"State": "96px", "Cluster": "16%", "Address": "122px", "Active node": "11%"}
+COLUMNS |= {"Since": "72px", "Failover": "118px", "Problem": "auto"}
 
 
-def overview(fleet: Fleet, buttons: Buttons) -> tuple[Element, ...]:
-    """The totals, what needs a look, and what does not, folded away where there is much of it."""
-    shown = fleet.clusters[:MOST_ROWS]
-    ill = [cluster for cluster in shown if cluster.state != "ok"]
-    well = [cluster for cluster in shown if cluster.state == "ok"]
-    parts = [_totals(fleet, buttons)]
-    if not fleet.clusters:
-        waiting = "No cluster is known yet: none has reported, or the per-minute check has not run."
-        parts.append(element("p", waiting))
+def overview(fleet: Fleet, buttons: Buttons) -> list[Element]:
+    """The totals, the clusters with problems, and the others, folded away where they are many."""
+    shown, total = fleet.clusters[:MOST_ROWS], len(fleet.clusters) + fleet.unread
+    ill, well = [c for c in shown if c.problems], [c for c in shown if not c.problems]
+    counted = [
+        element("span", element("b", f"{number}"), how, class_=f"count {TONES[how]}")
+        for how, number in fleet.counts.items()
+    ]
+    as_of = element("span", f"as of {clock(buttons.now_ms)}", class_="dim end")
+    parts = [element("div", element("h2", f"{total} clusters"), *counted, as_of, class_="head")]
+    if not shown:
+        parts.append(element("p", "A cluster appears within a minute of its first report."))
     elif len(well) <= FEW:
         parts.append(_table(shown, "Clusters, worst first", buttons))
     else:
-        if ill:
-            parts.append(_table(ill, "Clusters that need a look, worst first", buttons))
-        parts.append(_folded(well, buttons, is_open=not ill))
-    if left := len(fleet.clusters) - len(shown) + fleet.unread:
-        more = f"{left} more clusters are not shown. The command `list` has them, and the widget's "
-        parts.append(element("p", f"{more}parameter `cluster` shows one.", class_="dim"))
-    return tuple(parts)
+        parts += [_table(ill, "Clusters with problems, worst first", buttons)] if ill else []
+        summary = element("summary", f"{len(well)} clusters are ok")
+        folded = _table(well, "Clusters that are ok", buttons)
+        parts.append(element("details", summary, folded, **({} if ill else {"open": "open"})))
+    if left := total - len(shown):
+        more = f"{left} more clusters are not shown. The command eip-arbiter list has them."
+        parts.append(element("p", more, class_="dim"))
+    return parts
 
 
-def _totals(fleet: Fleet, buttons: Buttons) -> Element:
-    total = len(fleet.clusters) + fleet.unread
-    counted = [
-        element("span", element("b", f"{number}"), COUNTED[state], class_=f"count {TONES[state]}")
-        for state in STATES
-        if (number := fleet.count(state))
-    ]
-    as_of = f"as of {clock(buttons.now_ms)}"
-    return element(
-        "div",
-        element("h2", f"{total} cluster{'' if total == 1 else 's'}"),
-        *counted,
-        element("span", as_of, class_="dim end"),
-        class_="head",
-    )
-
-
-def _folded(clusters: Sequence[ClusterState], buttons: Buttons, *, is_open: bool) -> Element:
-    summary = element("summary", f"{len(clusters)} clusters are ok")
-    table = _table(clusters, "Clusters that are ok", buttons)
-    more = {"open": "open"} if is_open else {}
-    return element("details", summary, table, **more)
-
-
-def _table(clusters: Sequence[ClusterState], caption: str, buttons: Buttons) -> Element:
-    heads = [element("th", name, scope="col", style=f"width:{width}") for name, width in COLUMNS]
+def _table(clusters: Sequence[Cluster], caption: str, buttons: Buttons) -> Element:
+    heads = [element("th", n, scope="col", style=f"width:{width}") for n, width in COLUMNS.items()]
     rows = [row for cluster in clusters for row in _rows(cluster, buttons)]
-    return element(
-        "table",
-        element("caption", caption, class_="sr"),
-        element("thead", element("tr", *heads)),
-        element("tbody", *rows),
-        class_="fold even",
-    )
+    return table(heads, rows, element("caption", caption, class_="sr"), class_="fold even")
 
 
-def _rows(cluster: ClusterState, buttons: Buttons) -> list[Element]:
+def _rows(cluster: Cluster, buttons: Buttons) -> list[Element]:
     """A line for each address; what is said of the cluster is on the first one."""
     name = element("th", buttons.page(cluster.cluster_id, cluster.cluster_id), scope="row")
-    needs = element("td", *_needs(cluster), class_="all")
-    first = (element("td", state_word(cluster.state)), name)
-    if not cluster.addresses:
-        return [element("tr", *first, *[element("td")] * 4, needs)]
-    rows = [_address(address, holder, buttons.now_ms) for address, holder in _held(cluster)]
-    further = [element("tr", element("td"), element("td"), *row, element("td")) for row in rows[1:]]
-    return [element("tr", *first, *rows[0], needs), *further]
-
-
-def _needs(cluster: ClusterState) -> list[str]:
-    """The worst that needs a person, and how much more there is."""
-    more = len(cluster.needs) - 1
-    counted = [element("span", f" and {more} more", class_="dim thin")] if more > 0 else []
-    return [*map(prose, cluster.needs[:1]), *counted]
-
-
-def _held(cluster: ClusterState) -> list[tuple[AddressState, str]]:
-    """Each address with the label of its holder, "" if no node has it."""
-    snapshot = cluster.snapshot
-    if snapshot is None:
-        return []
-    called = labels(snapshot.own.values())
-    holders = [snapshot.addresses[address.resource].holder for address in cluster.addresses]
+    causes, empty = [each.text for each in cluster.problems if not each.cause], element("td")
+    more = (
+        [element("span", f" And {len(causes) - 1} more.", class_="dim thin")] if causes[1:] else []
+    )
+    worst = element("td", *causes[:1], *more, class_="all")
+    first, *further = [_address(each) for each in cluster.addresses] or [[empty] * 4]
     return [
-        (address, called.get(holder, holder) if holder else "")
-        for address, holder in zip(cluster.addresses, holders, strict=True)
+        element("tr", element("td", state_word(cluster.severity)), name, *first, worst),
+        *(element("tr", empty, empty, *row, empty) for row in further),
     ]
 
 
-def _address(address: AddressState, holder: str, now_ms: int) -> list[Element]:
-    tone, failover = FAILOVERS[address.readiness.failover]
-    since = lasting(now_ms - address.since_ms) if address.since_ms else ""
+def _address(served: Served) -> list[Element]:
+    case, address = served.case, served.case.address
+    tone, failover = FAILOVERS[served.failover]
+    since = lasting(case.now_ms - address.changed_at_ms) if address.changed_at_ms else ""
     other = "" if address.resource == "eip" else f" ({address.resource})"
+    holder = labels(case.snapshot.own.values()).get(address.holder or "")
     return [
         element("td", f"{address.public_ip}{other}"),
         element("td", holder) if holder else element("td", "none", class_="bad"),

@@ -7,10 +7,15 @@ widget's styles stay its own. The console paints the background.
 
 from __future__ import annotations
 
-from eip_arbiter.fleet.addresses import State
 from eip_arbiter.widget.markup import Element, element
 
-TONES: dict[State, str] = {"critical": "bad", "warning": "warn", "ok": "good"}
+TONES = {"down": "bad", "at risk": "warn", "note": "dim", "ok": "good"}
+FAILOVERS = {
+    "yes": ("good", "would work"),
+    "no": ("bad", "would not work"),
+    "unknown": ("warn", "unknown"),
+    "by order only": ("warn", "manual only"),
+}
 
 STYLE = """
 .eip{--ink:#16191f;--dim:#5a6572;--line:#dfe3e8;--soft:#f4f6f8;--back:#ffffff;--blue:#0966c2;
@@ -22,7 +27,6 @@ padding:4px 8px;overflow-wrap:anywhere}
 .eip *{box-sizing:border-box}
 .eip h2{font-size:20px;line-height:1.2;margin:0;font-weight:650;color:var(--ink)}
 .eip h3{font-size:14px;margin:0 0 8px;font-weight:650;color:var(--ink)}
-.eip h3.big{font-size:16px}
 .eip p{margin:4px 0}
 .eip ul,.eip ol{margin:4px 0;padding:0;list-style:none}
 .eip li+li{margin-top:4px}
@@ -56,8 +60,8 @@ margin:0 0 10px;display:flex;flex-wrap:wrap;align-items:center;gap:6px 14px}
 .eip .box{flex:1 1 340px;min-width:0;border:1px solid var(--line);border-radius:8px;
 padding:12px 14px}
 .eip .whole{flex-basis:100%}
-.eip code{font:inherit;font-weight:600}
-.eip .wide{margin:0 0 14px}
+.eip code{font:13px ui-monospace,monospace;user-select:all}
+.eip>.box{margin:0 0 14px}
 .eip .why{color:var(--dim);padding-left:15px}
 
 .eip table{border-collapse:collapse;width:100%;font-size:13px;background:none}
@@ -77,12 +81,10 @@ vertical-align:top;background:none}
 .eip svg .t-dim{fill:var(--dim)}.eip svg .t-good{fill:var(--good)}
 .eip svg .t-warn{fill:var(--warn)}.eip svg .t-bad{fill:var(--bad)}
 .eip svg .name{font-weight:600;font-size:14px}
-.eip svg .zone{fill:var(--soft)}
-.eip svg .node{fill:var(--back);stroke:var(--line);stroke-width:1.5}
-.eip svg .held{stroke:var(--good)}.eip svg .ill{stroke:var(--bad)}
+.eip svg .node{fill:var(--soft);stroke:var(--line);stroke-width:1.5}
+.eip svg .good,.eip svg .warn,.eip svg .bad{stroke:currentColor}
 .eip svg .pill{fill:var(--blue)}
-.eip svg .pill.ill{fill:none;stroke-width:1.5;stroke-dasharray:4 3}
-.eip svg .on{fill:var(--on);font-weight:600}
+.eip svg .on{fill:var(--on);font-weight:600;text-anchor:middle}
 .eip svg path{fill:none;stroke:var(--dim);stroke-width:1.5}
 .eip svg .sees{stroke:var(--good)}
 .eip svg .cut{stroke:var(--bad);stroke-dasharray:3 4}
@@ -106,7 +108,6 @@ border-bottom:1px solid var(--line)}
 .eip .fold .over::before{content:"failover "}
 .eip .fold .heard::before{content:"reported "}
 .eip .fold .pcmk::before{content:"Pacemaker "}
-.eip .fold .faults::before{content:"problems: "}
 .eip .time{display:block}
 .eip .time li,.eip .time li:last-child{border:0;border-left:2px solid var(--line);
 padding:0 0 12px 16px}
@@ -124,6 +125,7 @@ def frame(*children: str, dark: bool) -> Element:
     return element("div", style, *children, class_=classes, role="region", aria_label="Clusters")
 
 
-def state_word(state: State, text: str = "") -> Element:
-    """A state as a shape, a colour and a word, so that none of them has to do alone."""
-    return element("span", text or state, class_=f"state {TONES[state]}")
+def state_word(severity: str) -> Element:
+    """A severity as a shape, a colour and a word, so that none of them has to do alone."""
+    word = "DOWN" if severity == "down" else severity
+    return element("span", word, class_=f"state {TONES[severity]}")

@@ -1,0 +1,226 @@
+"""`python -m lab.troubles`: six troubles on a real cluster, as the person on call meets them.
+
+It writes the table of docs/troubles.md. Nothing is hurried: the per-minute check runs each minute.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from lab.cluster import enclosure
+from lab.cluster.protocol import ClusterError
+from lab.mailbox import Mail, Mailbox, pasted
+from lab.real_site import Place, install, real_cluster
+from lab.site import CLUSTER_ID, ROOT, Site, status_of
+
+PAGE, TABLE = ROOT / "docs/troubles.md", "| trouble |"
+AWAY_FILE = "/run/eip-agent/away"
+AWAY_COMMAND = f"sh -c 'echo \"$EIP_SENTENCE|$EIP_COMMAND\" > {AWAY_FILE}'"
+MISSED_SECONDS, PATIENCE_SECONDS = 90, 300
+_PACEMAKER = "$(pidof pacemakerd pacemaker-controld)"
+
+
+@dataclass
+class OnCall:
+    """What arrives when, and what the person does; seconds count from the fault."""
+
+    site: Site
+    mailbox: Mailbox
+    beats: list[float]
+    active: str
+    standby: str
+    began: float = field(default_factory=time.monotonic)
+    arrived: list[str] = field(default_factory=list)
+    steps: list[str] = field(default_factory=list)
+    _mails: list[Mail] = field(default_factory=list)
+
+    def arrives(self, how: str, sentence: str, at: float | None = None) -> None:
+        """Notes a message; raises `ClusterError` if its first word is false."""
+        seconds = (at or time.monotonic()) - self.began
+        self.arrived.append(f"{seconds:.0f} s, {how}: {sentence}")
+        print(f"  {self.arrived[-1]}", flush=True)
+        is_served = self.site.who_answers() is not None
+        if (sentence.startswith("DOWN") and is_served) or (
+            " at risk" in sentence and not is_served
+        ):
+            raise ClusterError(f"false, the address is {'' if is_served else 'not '}served")
+
+    def until(self, condition: Callable[[], object], what: str) -> None:
+        """Waits, and reads the mails that come meanwhile."""
+
+        def look() -> bool:
+            for mail in self.mailbox.new():
+                self._mails.append(mail)
+                self.arrives("mail", mail.subject)
+            time.sleep(0.3)
+            return bool(condition())
+
+        self.site.cluster.wait_until(look, what, PATIENCE_SECONDS)
+
+    def mail(self, part: str) -> Mail:
+        """The first one with this in its subject."""
+        self.until(lambda: any(part in mail.subject for mail in self._mails), f"a mail: {part}")
+        return next(mail for mail in self._mails if part in mail.subject)
+
+    def paste(self, command: str, *more: str) -> str:
+        """One step: a command as it was delivered; `more` answers its question."""
+        self.steps.append(f"`{command.partition(' --stack')[0]}`")
+        done = pasted(self.site.aws, *shlex.split(command)[1:], *more)
+        print(f"  $ {command}\n{done.stderr}{done.stdout}", flush=True)
+        if done.returncode not in (0, 1):
+            raise ClusterError(f"{command} ended with {done.returncode}")
+        return done.stdout
+
+    def do(self, step: str, action: Callable[[], object]) -> None:
+        """One step that no command of ours can take."""
+        self.steps.append(step)
+        action()
+
+    def on(self, node: str, script: str) -> str:
+        """What a shell prints on a node."""
+        return self.site.cluster.run(node, ["sh", "-c", script], check=False).stdout
+
+    def calm(self) -> None:
+        """Waits until all is well, and each alert is closed."""
+
+        def is_calm() -> bool:
+            subjects = [mail.subject for mail in self._mails]
+            began = sum(s.startswith(("DOWN", f"{CLUSTER_ID} is at risk")) for s in subjects)
+            is_closed = began == sum(subject.startswith("Resolved") for subject in subjects)
+            return (
+                is_closed
+                and status_of(self.site.aws)["state"] == "ok"
+                and bool(self.site.who_answers())
+            )
+
+        self.until(is_calm, "all is well")
+
+
+def split_brain(it: OnCall) -> None:
+    """Split-brain."""
+    it.site.cluster.partition(it.standby)
+    it.paste(it.mail("split-brain").commands[0])
+    it.do("repair the network", it.site.cluster.heal)
+
+
+def holder_dead(it: OnCall) -> None:
+    """The active node dies."""
+    it.site.cluster.power_off(it.active)
+    it.mail(" moved ")
+    it.paste(it.mail("cannot take over").commands[0])
+    it.do(f"start {it.active}", lambda: it.site.cluster.power_on(it.active))
+
+
+def banned_then_dead(it: OnCall) -> None:
+    """The standby is banned, then the active node dies."""
+    it.site.cluster.pcs(it.active, "resource", "ban", "eip", it.standby)
+    it.site.cluster.power_off(it.active)
+    it.began = time.monotonic()
+    it.paste(it.mail("DOWN").commands[0], "--yes")
+    it.until(lambda: it.site.who_answers() == it.standby, "the command has ended the outage")
+    it.do(f"start {it.active}", lambda: it.site.cluster.power_on(it.active))
+
+
+def moved_by_hand(it: OnCall) -> None:
+    """Somebody moves the address by hand."""
+    it.site.world.associate(it.standby)
+    it.mail("moved back")
+
+
+def control_plane_away(it: OnCall) -> None:
+    """The control plane is away."""
+    for service in ("dynamodb", "lambda", "events"):
+        it.site.aws.faults.set("error", service=service, code="ServiceUnavailable", status=503)
+    it.until(lambda: it.on(it.standby, f"cat {AWAY_FILE}"), "the node's command")
+    sentence, _, command = it.on(it.standby, f"cat {AWAY_FILE}").strip().partition("|")
+    it.arrives("`away_command`", sentence)
+    it.do(f"`{command}`", lambda: print(it.on(it.standby, command)))
+    it.until(lambda: time.monotonic() - it.beats[-1] >= MISSED_SECONDS, "no heartbeat")
+    it.arrives("pager", f"No heartbeat for {MISSED_SECONDS} s.", it.beats[-1] + MISSED_SECONDS)
+    it.arrived.sort(key=lambda line: int(line.split()[0]))
+    it.site.aws.faults.clear()
+    it.until(lambda: "again" in it.on(it.standby, f"cat {AWAY_FILE}"), "the node's second word")
+
+
+def order_not_followed(it: OnCall) -> None:
+    """Pacemaker does not carry out a switchover."""
+    it.on(it.standby, f"kill -STOP {_PACEMAKER}")
+    order = ("switchover", CLUSTER_ID, "--to", it.standby, "--yes")
+    ordered = pasted(it.site.aws, *order, "--no-wait")
+    if ordered.returncode:
+        raise ClusterError(f"the switchover was not accepted: {ordered.stderr}")
+    while (status := status_of(it.site.aws))["addresses"][0]["order"]:
+        if [problem["kind"] for problem in status["problems"]] != ["order"]:
+            raise ClusterError(f"a waiting switchover is told as: {status['needs']}")
+        if not it.arrived:
+            it.arrives("`list`", status["problems"][0]["sentence"])
+        time.sleep(1.0)
+    lines = it.site.aws.invoke("Operate", {"verb": "history", "cluster": CLUSTER_ID}).result[
+        "lines"
+    ]
+    ended = next(line["sentence"] for line in lines if " ends: " in line["sentence"])
+    it.arrives("`switchover`", ended.partition(" ends: ")[2])
+    it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))
+
+
+SCENES = {
+    scene.__name__: scene
+    for scene in (
+        split_brain,
+        holder_dead,
+        banned_then_dead,
+        moved_by_hand,
+        control_plane_away,
+        order_not_followed,
+    )
+}
+
+
+def play(place: Place, names: list[str]) -> list[OnCall]:
+    """Installs the agents and plays these scenes; raises `ClusterError` where one goes wrong."""
+    site, beats, played = install(place, away_command=AWAY_COMMAND), list[float](), []
+    site.aws.events.subscribe(
+        lambda _, event: (
+            beats.append(time.monotonic()) if event["detail-type"] == "Heartbeat" else None
+        )
+    )
+    site.cluster.wait_until(lambda: bool(site.who_answers()), "the first start", PATIENCE_SECONDS)
+    for name in names:
+        active = str(site.world.holder())
+        (standby,) = set(site.cluster.nodes) - {active}
+        OnCall(site, Mailbox(site.aws), beats, active, standby).calm()
+        site.cluster.wait_until(lambda: bool(beats), "a heartbeat", PATIENCE_SECONDS)
+        print(SCENES[name].__doc__, flush=True)
+        played.append(OnCall(site, Mailbox(site.aws), beats, active, standby))
+        SCENES[name](played[-1])
+        played[-1].calm()
+    return played
+
+
+def main() -> int:
+    """Plays the scenes; all six together rewrite the page."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", choices=SCENES, action="append")
+    names = parser.parse_args().only or list(SCENES)
+    enclosure.ensure_inside()
+    with real_cluster() as place:
+        played = play(place, names)
+    rows = [
+        f"| {SCENES[name].__doc__} | {'<br>'.join(it.arrived)} | {'<br>'.join(it.steps) or 'none'} |"
+        for name, it in zip(names, played, strict=True)
+    ]
+    head = f"{TABLE} what arrives, and its first sentence | steps until calm |\n|---|---|---|"
+    table = "\n".join([head, *rows]) + "\n"
+    print(table)
+    if names == list(SCENES):
+        PAGE.write_text(PAGE.read_text().partition(TABLE)[0] + table)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,82 @@
+"""Announcements as events on the stack's bus, and as mails by its topic.
+
+The functions write the mails themselves: a rule's template gives no subject, and one quoted line.
+What was not taken is counted and logged in full, so that nothing is lost silently.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+import boto3
+from botocore.exceptions import BotoCoreError, ClientError
+
+from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, SCHEMA_VERSION, SOURCE, Announcement
+from eip_arbiter.aws.clients import EVENTS_CONFIG
+from eip_arbiter.ports import Telemetry
+from eip_arbiter.problem import typed
+from eip_arbiter.settings import Settings
+
+if TYPE_CHECKING:
+    from mypy_boto3_events import EventBridgeClient
+
+LONGEST_SUBJECT = 99
+"""https://docs.aws.amazon.com/sns/latest/api/API_Publish.html"""
+
+
+class BusAndTopic:
+    """Implements `announcing.Announcer`; the clients' time-outs and retries bound `send`."""
+
+    def __init__(self, events: EventBridgeClient, settings: Settings, telemetry: Telemetry) -> None:
+        self._events, self._settings, self._telemetry = events, settings, telemetry
+        self._waiting: list[Announcement] = []
+
+    @cached_property
+    def sns(self) -> Any:
+        """Made for the first mail, so that no move waits for it."""
+        return boto3.client("sns", config=EVENTS_CONFIG)
+
+    def announce(self, announcement: Announcement) -> None:
+        """Takes one in."""
+        self._waiting.append(announcement)
+
+    def send(self) -> bool:
+        """One PutEvents for each announcement, and one Publish unless it is quiet."""
+        waiting, self._waiting = self._waiting, []
+        return all([self._send(each) for each in waiting])  # noqa: C419 - each one is tried
+
+    def _send(self, announcement: Announcement) -> bool:
+        kind, settings = announcement.kind, self._settings
+        detail = {"schema_version": SCHEMA_VERSION, **announcement.detail}
+        cluster_id = detail.get("cluster_id", "")
+        if cluster_id:
+            detail.setdefault("command", typed(cluster_id, {"verb": "history"}, settings.options))
+        entry: Any = {"Source": SOURCE, "DetailType": kind, "Detail": json.dumps(detail)}
+        entry["EventBusName"] = settings.bus_name
+        try:
+            answer = self._events.put_events(Entries=[entry])
+            (taken,) = answer["Entries"]
+            failure = f"{taken.get('ErrorCode', '')} {taken.get('ErrorMessage', '')}".strip()
+            if not failure and not detail.get("quiet"):
+                subject, text = detail["sentence"][:LONGEST_SUBJECT], mail(kind, detail, settings)
+                self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
+        except (ClientError, BotoCoreError) as error:
+            failure = str(error)
+        if failure:
+            self._telemetry.count("EventsLost", cluster_id or settings.stack_name)
+            said = f"{kind!r} was not sent: {failure}"
+            self._telemetry.failed(said, cluster=cluster_id, event_detail=detail)
+        return not failure
+
+
+def mail(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
+    """The fact, why, and what to type. A command has a line of its own."""
+    parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Type:\n{detail['command']}"]
+    parts.append(f"Runbook: {settings.runbook_url}#{detail['runbook']}")
+    if kind == PROBLEM_BEGAN:
+        silence = typed(detail["key"], {"verb": "silence"}, settings.options)
+        parts.append(f"To silence it for a day:\n{silence}")
+    return "\n\n".join(parts) + "\n"

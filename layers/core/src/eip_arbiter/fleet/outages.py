@@ -1,0 +1,141 @@
+"""Whether nobody is served by an address, why, and what would end that.
+
+What is missing is no evidence: a holder whose agent is silent or blind may well serve.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Any
+
+from eip_arbiter.decision import claims, orders
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.snapshot import Node
+from eip_arbiter.decision.words import harmless, lasting
+from eip_arbiter.fleet.readiness import Outlook, absent, chance, says, standbys, unfit
+from eip_arbiter.looks import Ec2Word
+
+DESCRIBED_LATE_MS = 60_000
+"""For so long after a move, EC2 and the metadata service may tell of what was before it."""
+NO_RESOURCE, MOVING_OFF = "Pacemaker has no resource", "constraint cli-"
+"""How the agent's reasons begin that tell nothing of whether a service runs."""
+LIFTED = re.compile(rf"{MOVING_OFF}|failed|in standby")
+"""The agent's reasons that a forced failover ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """Why, and since when. Unless it is `certain`, the nodes may only be cut off from AWS."""
+
+    why: str
+    since_ms: int
+    certain: bool = True
+
+
+def outage(case: Case, word: Ec2Word) -> Outage | None:
+    """None while the address is served, or may be."""
+    address, nodes = case.address, case.snapshot.own.values()
+    node = case.holder or next((n for n in nodes if n.interface_id == address.interface_id), None)
+    if node is None:
+        nowhere = Outage(f"{address.public_ip} is on no node", address.changed_at_ms)
+        return None if address.interface_id else nowhere
+    # So it is during a migration, while another resource agent serves.
+    if case.holder is None and case.is_paused:
+        return None
+    return _of_the_node(case, node) or _of_the_address(case, word) or _of_the_service(case, node)
+
+
+def _of_the_node(case: Case, node: Node) -> Outage | None:
+    why, since_ms = absent(case, node), node.report.said_at_ms if node.report else 0
+    if why is None or claims.instance_goes(node):
+        return Outage(f"{node.name} {why}", since_ms) if why else None
+    heard = (n.report for n in case.snapshot.own.values() if n.report and not absent(case, n))
+    peers = [report for report in heard if report.pacemaker_state not in ("offline", "unknown")]
+    # In a split-brain it answers within this time.
+    lost_ms = case.policy.answer_ms if case.is_fresh(node) else 0
+    if any(node.name in peer.members and node.name not in peer.suspects for peer in peers):
+        return None
+    if any(peer.suspects.get(node.name, lost_ms) < lost_ms for peer in peers):
+        return None
+    return Outage(f"{node.name} {why}", since_ms, certain=bool(peers))
+
+
+def _of_the_address(case: Case, word: Ec2Word) -> Outage | None:
+    address, report = case.address, case.holder.report if case.holder else None
+    it, name, since_ms = address.public_ip, case.name(address.holder), address.changed_at_ms
+    shown = report.public_ips if report and address.private_ip_index is not None else None
+    if case.is_moving and it not in (shown or ()):
+        code = word.refusals.get(address.holder or "")
+        does = "refuses to move" if address.is_denied else "has not moved"
+        why = f": {harmless(code)}" if code else ", by its rate limit" if address.throttled else ""
+        return Outage(f"EC2 {does} {it} to {name}{why}", since_ms)
+    if word.elsewhere and word.at_ms >= since_ms:
+        found = f"EC2 had it {word.elsewhere} {lasting(case.now_ms - word.at_ms)} ago"
+        return Outage(f"somebody moved {it} away from {name}: {found}", 0)
+    is_old = report is not None and report.said_at_ms - since_ms >= DESCRIBED_LATE_MS
+    if is_old and shown is not None and it not in shown and not address.denials:
+        return Outage(f"somebody moved {it} away from {name}", 0)
+    return None
+
+
+def _of_the_service(case: Case, node: Node) -> Outage | None:
+    said, resource, report = chance(case, node), case.address.resource, node.report
+    if report is None or said.why_not.startswith(NO_RESOURCE):
+        return None
+    since_ms = max(report.said_at_ms - said.for_ms, case.address.changed_at_ms)
+    if said.state == "starting":
+        return Outage(f"{node.name} is starting {resource}", since_ms)
+    if said.state in ("stopped", "failed"):
+        return Outage(f"{node.name} {unfit(case, node) or f'does not run {resource}'}", since_ms)
+    is_online = said.state == "started" and report.pacemaker_state == "online"
+    is_leaving = case.ordered.order or said.why_not.startswith(MOVING_OFF)
+    if is_online and said.could_run is False and not is_leaving:
+        return Outage(f"{node.name} runs only a part of the service{says(said)}", 0)
+    return None
+
+
+def others(case: Case, outlook: Outlook) -> list[str]:
+    """Why no other node serves instead."""
+    found = []
+    for node in standbys(case):
+        why = outlook.reasons.get(node.instance_id)
+        if _asks(case, node) and case.is_paused:
+            why = "gets no address, because the cluster is paused"
+        elif case.claims(node) and not why:
+            why = f"is starting {case.address.resource}"
+        found += [f"{node.name} {why}"] if why else []
+    is_news = outlook.verdict == "no" and outlook.why and not case.is_moving
+    return [*found, outlook.why] if is_news else found
+
+
+def cure(case: Case, word: Ec2Word) -> dict[str, Any]:
+    """The request that ends an outage, or else the one that tells more."""
+    is_astray = _of_the_address(case, word) is not None
+    if case.is_paused and (is_astray or any(_asks(case, node) for node in standbys(case))):
+        return {"verb": "resume"}
+    nodes = [*standbys(case), *([case.holder] if case.holder else [])]
+    is_at_work = any(case.state_on(n) == "starting" and not absent(case, n) for n in nodes)
+    if is_astray or is_at_work or case.ordered.order:
+        return {"verb": "doctor" if is_astray else "status"}
+    target = next((node for node in nodes if _could_be_forced(case, node, word)), None)
+    if target is None:
+        return {"verb": "doctor"}
+    is_named = len(case.snapshot.nodes_named(target.name)) == 1
+    which = {"resource": case.address.resource} if len(case.snapshot.addresses) > 1 else {}
+    name = target.name if is_named else target.instance_id
+    return {"verb": "failover", "target": name, "force": True, **which}
+
+
+def _asks(case: Case, node: Node) -> bool:
+    return not absent(case, node) and (case.claims(node) or chance(case, node).claim is not None)
+
+
+def _could_be_forced(case: Case, node: Node, word: Ec2Word) -> bool:
+    said = chance(case, node)
+    is_refused = node.instance_id in word.refusals or node.lacks(case.address.private_ip_index)
+    if absent(case, node) or orders.obstacle(case, node, force=True) or is_refused:
+        return False
+    if orders.is_served(case, node) or case.would_lose(node):
+        return False
+    return bool(LIFTED.search(said.why_not)) if said.why_not else said.next_node != ""

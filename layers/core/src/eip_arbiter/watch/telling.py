@@ -1,0 +1,97 @@
+"""Which problems people hear of: each once when it begins, and once when it ends. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, PROBLEM_ENDED, Announcement
+from eip_arbiter.decision.policy import HOUR_MS
+from eip_arbiter.decision.words import lasting
+from eip_arbiter.fleet.clusters import Cluster
+from eip_arbiter.fleet.readiness import absent
+from eip_arbiter.fleet.times import clock
+from eip_arbiter.looks import Episode, Seen
+from eip_arbiter.problem import SEVERITIES, Problem
+
+PLANNED = ("pause", "order")
+OFTEN = 3
+"""What begins so often, each time within an hour, is told at once and stays open for a while."""
+CALM_MS = 1_800_000
+AGAIN_MS = 300_000
+"""What comes back under an open alert is told again once it has lasted so long."""
+
+Step = tuple[Episode, Announcement | None]
+
+
+def told(
+    cluster: Cluster, seen: Seen, now_ms: int
+) -> tuple[dict[str, Episode], list[Announcement]]:
+    """The episodes after this look, by key, and what to announce."""
+    steps = {
+        each.key: _present(seen.episodes.get(each.key), each, now_ms) for each in cluster.problems
+    }
+    unknown = _unknown(cluster)
+    for key, episode in seen.episodes.items():
+        if key not in steps:
+            is_open = episode.told and not unknown.isdisjoint((key, episode.problem.kind))
+            steps[key] = (episode, None) if is_open else _gone(episode, cluster, now_ms)
+    kept = {key: e for key, (e, _) in steps.items() if now_ms - (e.gone_ms or now_ms) < HOUR_MS}
+    return kept, [news for _, news in steps.values() if news]
+
+
+def _unknown(cluster: Cluster) -> set[str]:
+    """The kinds and keys that may be missing from the list only because nobody can tell now."""
+    found = set[str]()
+    for each in cluster.addresses:
+        case = each.case
+        found |= set() if each.outlook.verdict == "yes" else {"failover"}
+        found |= {"node", "failover"} if case.ordered.order else set()
+        if case.holder and absent(case, case.holder):
+            found |= {"split-brain", "copies", "maintenance", "metadata"}
+            found.add(f"{cluster.cluster_id}/{case.address.resource}/down")
+    return found
+
+
+def _present(before: Episode | None, problem: Problem, now_ms: int) -> Step:
+    begins = (before is None or before.gone_ms > 0) and not problem.cause
+    episode = replace(before or Episode(problem), problem=problem, gone_ms=0)
+    episode = replace(episode, times=episode.times + begins)
+    if problem.silenced_until_ms and episode.told:
+        said = f"Silenced until {clock(problem.silenced_until_ms)}, not over: {problem.sentence}"
+        return replace(episode, told=""), _event(PROBLEM_ENDED, episode, now_ms, sentence=said)
+    if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED:
+        return episode, None
+    lasts_ms = now_ms - problem.since_ms
+    if episode.told:
+        is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(episode.told)
+        is_due = is_worse or (episode.told_ms < problem.since_ms and lasts_ms >= AGAIN_MS)
+    else:
+        is_due = lasts_ms >= problem.patience_ms or episode.times >= OFTEN
+    if not is_due:
+        return episode, None
+    often = f" This has happened {episode.times} times, so the alert stays open until it has been"
+    often += f" gone for {lasting(CALM_MS)}."
+    why = (problem.why + often * (episode.times >= OFTEN)).strip()
+    episode = replace(episode, told=problem.severity, told_ms=now_ms)
+    return episode, _event(PROBLEM_BEGAN, episode, now_ms, why=why)
+
+
+def _gone(before: Episode, cluster: Cluster, now_ms: int) -> Step:
+    episode = replace(before, gone_ms=before.gone_ms or now_ms)
+    is_often = episode.times >= OFTEN
+    if not episode.told or (is_often and now_ms - episode.gone_ms < CALM_MS):
+        return episode, None
+    problem = episode.problem
+    lasted = f"It lasted about {lasting(episode.gone_ms - problem.since_ms)}."
+    why = f"{f'It happened {episode.times} times.' if is_often else lasted} Now: {cluster.sentence}"
+    said = {"sentence": f"Resolved: {problem.sentence}", "why": why}
+    return replace(episode, told=""), _event(PROBLEM_ENDED, episode, now_ms, **said)
+
+
+def _event(kind: str, episode: Episode, now_ms: int, **said: str) -> Announcement:
+    problem = episode.problem
+    more = {"cluster_id": problem.cluster, "at_ms": now_ms, "times": max(episode.times, 1)}
+    detail = {**problem.to_json(), **more, **said}
+    if kind == PROBLEM_ENDED:
+        del detail["command"]  # The cure for what is over may harm; the announcer adds `history`.
+    return Announcement(kind, detail)

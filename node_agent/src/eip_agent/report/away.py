@@ -1,0 +1,52 @@
+"""Tells people that the arbiter is away, by a command of theirs: it cannot say so itself."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from syslog import LOG_WARNING
+
+from eip_agent.calls.commands import ATTEMPT_SECONDS, Say, ended
+from eip_agent.remember.board import Board
+from eip_agent.remember.sight import NEVER
+from eip_agent.settings import Settings
+
+AWAY_SECONDS = 60.0
+"""Six calm reports. With the command's own time, people know within 90 s."""
+_LOOK_SECONDS, _AGAIN_SECONDS = 5.0, 15.0
+_NOTE = "away", "arbiter"
+"""It outlasts a restart of the agent, which then still says that the arbiter is back."""
+
+
+class Away:
+    """Runs `away_command` when this node's reports stop showing in the state, and after that."""
+
+    def __init__(self, board: Board, settings: Settings, say: Say) -> None:
+        self._board, self._settings, self._say = board, settings, say
+        self._began_at, self._is_told = time.monotonic(), board.words.has_note(*_NOTE)
+        self._seconds = max(AWAY_SECONDS, 3 * settings.calm_seconds)
+
+    def step(self) -> float:
+        """One look; returns the seconds until the next. A command that fails is run again."""
+        s, cluster = self._board.sight(), self._settings.cluster_id
+        heard_at = s.advanced_at.get(s.instance_id, NEVER)
+        is_away = s.now - max(heard_at, self._began_at) >= self._seconds
+        # The first read shows a report of any age.
+        is_back = not is_away and heard_at > self._began_at + _AGAIN_SECONDS
+        if not (is_back if self._is_told else is_away):
+            return _LOOK_SECONDS
+        sentence = f"The arbiter is away, or {s.node_name} is cut off from it: {cluster} may have"
+        sentence += " no automatic failover. A service that runs keeps running."
+        told = {
+            "EIP_EVENT": "away" if is_away else "back",
+            "EIP_KEY": f"{cluster}/{s.instance_id}/away",
+            "EIP_SENTENCE": sentence if is_away else f"{s.node_name} reaches the arbiter again.",
+            "EIP_COMMAND": "eip-agent break-glass" if is_away else "eip-agent status",
+        }
+        done = ended(shlex.split(self._settings.away_command), ATTEMPT_SECONDS, told)
+        if done.status != 0:
+            self._say("`away_command` failed", priority=LOG_WARNING, reason=done.trouble())
+            return _AGAIN_SECONDS
+        self._is_told = is_away
+        (self._board.words.leave_note if is_away else self._board.words.drop_note)(*_NOTE)
+        return _LOOK_SECONDS

@@ -1,0 +1,91 @@
+"""What people get of the stack's events: its mails, and what the samples hand to pager and chat."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import jsonschema
+from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
+
+from lab.embedded import patterns
+from lab.embedded.eventbridge import _payload
+
+ROOT = Path(__file__).parents[2]
+SAMPLES = {
+    name: yaml_parse((ROOT / f"examples/notices/{name}.yaml").read_text())
+    for name in ("chat", "pager")
+}
+GIVEN = {
+    "RoutingKey": "k" * 32,
+    "BusName": "eip-arbiter",
+    "AWS::Region": "eu-central-1",
+    "RunbookUrl": "https://runbook.example/",
+}
+
+
+def _text(most: int) -> dict[str, Any]:
+    return {"type": "string", "minLength": 1, "maxLength": most}
+
+
+PAGER = {
+    "required": ["routing_key", "event_action", "dedup_key"],
+    "properties": {
+        "routing_key": _text(32),
+        "event_action": {"enum": ["trigger", "resolve"]},
+        "dedup_key": _text(255),
+        "payload": {
+            "required": ["summary", "source", "severity"],
+            "properties": {
+                "summary": _text(1024),
+                "severity": {"enum": ["critical", "error", "warning", "info"]},
+            },
+        },
+    },
+    "if": {"properties": {"event_action": {"const": "trigger"}}},
+    "then": {"required": ["payload"]},
+}
+"""PagerDuty's Events API v2: https://developer.pagerduty.com/docs/events-api-v2-overview"""
+CHAT = {
+    "required": ["version", "source", "content"],
+    "properties": {
+        "version": {"const": "1.0"},
+        "source": {"const": "custom"},
+        "content": {
+            "required": ["description"],
+            "properties": {
+                "title": _text(250),
+                "description": _text(8000),
+                "nextSteps": {"items": _text(350)},
+            },
+        },
+    },
+}
+"""https://docs.aws.amazon.com/chatbot/latest/adminguide/custom-notifs.html"""
+
+
+def delivered(sample: str, event: dict[str, Any]) -> list[dict[str, Any]]:
+    """What the rules of a sample send for an event; it and they are held against their formats."""
+    schema = ROOT / f"events/{event['detail-type'].lower().replace(' ', '-')}.schema.json"
+    strict = json.loads(schema.read_text()) | {"additionalProperties": False}
+    jsonschema.Draft202012Validator(strict).validate(event["detail"])
+    found = []
+    for resource in SAMPLES[sample]["Resources"].values():
+        rule = resource["Properties"]
+        if "EventPattern" in rule and patterns.matches(rule["EventPattern"], event):
+            (target,) = rule["Targets"]
+            found.append(json.loads(_payload(_filled(target), event)))
+            if "InputTransformer" in target:
+                jsonschema.validate(found[-1], PAGER if sample == "pager" else CHAT)
+    return found
+
+
+def _filled(target: dict[str, Any]) -> dict[str, Any]:
+    if "InputTransformer" not in target:
+        return target
+    sub = target["InputTransformer"]["InputTemplate"]["Fn::Sub"]
+    text, own = (sub, {}) if isinstance(sub, str) else sub
+    template = re.sub(r"\$\{(.+?)\}", lambda found: (GIVEN | own)[found[1]], text)
+    return {"InputTransformer": {**target["InputTransformer"], "InputTemplate": template}}

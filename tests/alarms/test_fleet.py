@@ -1,0 +1,70 @@
+"""Forty clusters on the deployed template, in minutes that nobody waits for. `MINUTES=120`.
+
+The shipped arbiter, watch and announcer run in this process, on the stack's table, bus and topic.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from core.harness import Cluster
+from core.local import Local
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.watch.watching import Watch
+
+from alarms.receivers import delivered
+from alarms.troubles import IN_A_PAUSE, KINDS, Trouble, by_minute, drawn, wrong
+from lab.embedded.cloud import EmbeddedAws
+from lab.mailbox import Mailbox
+
+pytestmark = pytest.mark.timeout(1_800)
+
+
+def say(cluster: Cluster, trouble: Trouble | None, minute: int) -> None:
+    """What its operator does and its nodes report in a minute."""
+    if trouble and (trouble.kind, trouble.begins) == (IN_A_PAUSE, minute):
+        minutes = trouble.ends - trouble.begins
+        cluster.local.operate({"verb": "pause", "cluster": cluster.id, "minutes": minutes})
+    first, second = KINDS[trouble.kind][1:] if trouble else ({}, {})
+    for make, name, said in ((cluster.runs, "n1", first), (cluster.stands_by, "n2", second)):
+        if said is not None:
+            changes = dict(said)
+            state = changes.pop("pacemaker_state", "online")
+            report = make(name, **changes)
+            cluster.local.hear(replace(report, pacemaker=replace(report.pacemaker, state=state)), 0)
+
+
+def test_each_trouble_is_one_alert_on_the_pager_and_one_mail_at_each_end(
+    aws: EmbeddedAws, local: Local, new_cluster: Callable[..., Cluster]
+) -> None:
+    minutes, clusters = int(os.environ.get("MINUTES", "16")), [new_cluster() for _ in range(40)]
+    for cluster in clusters:
+        local.settle_on_n1(cluster)
+    events, mailbox = list[dict[str, Any]](), Mailbox(aws)
+    aws.events.subscribe(lambda _bus, event: events.append(event))
+    arbiter = replace(local.arbiter, announcer=local.announcer(aws))
+    memory = DynamoDbFleet(local.dynamodb, local.settings.table_name)
+    watch = Watch(arbiter, Ec2(local.ec2), memory, lambda _: None, local.settings.options)
+    troubles = drawn([c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6))
+    at, began_ms, paged, beats = by_minute(troubles), local.now_ms, [], 0
+    names = {n.instance_id: name for c in clusters for name, n in c.world.nodes.items()}
+    for minute in range(1, minutes):
+        local.now_ms = began_ms + 60_000 * minute
+        for cluster in clusters:
+            say(cluster, at.get((cluster.id, minute)), minute)
+        watch.run()
+        for sent in (sent for event in events for sent in delivered("pager", event)):
+            key = "/".join(names.get(p, p) for p in sent.get("dedup_key", "").split("/")[2:])
+            paged += [(minute, sent["event_action"], key)] if sent else []
+            beats += not sent
+        events.clear()
+    print(f"{len(troubles)} troubles, {len(paged) // 2} alerts")  # noqa: T201 - for `-rP`
+    assert len(paged) > 40
+    assert wrong(troubles, paged) == []
+    assert beats == minutes - 1
+    assert len(mailbox.new()) == len(paged)
