@@ -55,6 +55,8 @@ class OnCall:
 
         def look() -> bool:
             for mail in self.mailbox.new():
+                if mail.subject.startswith("OK: "):  # A new alarm has had its first datapoint.
+                    continue
                 self._mails.append(mail)
                 self.arrives("mail", mail.subject)
             time.sleep(0.3)
@@ -133,7 +135,7 @@ def moved_by_hand(it: OnCall) -> None:
 
 
 def control_plane_away(it: OnCall) -> None:
-    """The control plane is away."""
+    """The control plane is unreachable."""
     for service in ("dynamodb", "lambda", "events"):
         it.site.aws.faults.set("error", service=service, code="ServiceUnavailable", status=503)
     it.until(lambda: it.on(it.standby, f"cat {AWAY_FILE}"), "the node's command")
@@ -211,7 +213,8 @@ def main() -> int:
     with real_cluster() as place:
         played = play(place, names)
     rows = [
-        f"| {SCENES[name].__doc__} | {'<br>'.join(it.arrived)} | {'<br>'.join(it.steps) or 'none'} |"
+        f"| {SCENES[name].__doc__} | {'<br>'.join(it.arrived)} "
+        f"| {'<br>'.join(it.steps) or 'none'} |"
         for name, it in zip(names, played, strict=True)
     ]
     head = f"{TABLE} what arrives, and its first sentence | steps until calm |\n|---|---|---|"

@@ -71,12 +71,12 @@ def status(answer: Mapping[str, Any]) -> RenderableType:
     nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES")
     for node in answer["nodes"]:
         nodes.add_row(*_node(node))
-    first = problems(answer["problems"]) or [Text(f"{answer['sentence']}\n", style=COLOURS["ok"])]
-    return Group(*first, addresses, Text(), nodes)
+    well = Text(f"{answer['sentence']}\n", style=COLOURS["ok"])
+    return Group(*(problems(answer["problems"], "status") or [well]), addresses, Text(), nodes)
 
 
-def problems(found: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
-    """Each cause: the fact, why, what follows from it, and what to type."""
+def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[RenderableType]:
+    """Each cause: the fact, why, what follows from it, and what to type if not the verb `typed`."""
     parts: list[RenderableType] = []
     for each in (problem for problem in found if not problem["cause"]):
         silenced = ", silenced" if each["silenced_until_ms"] else ""
@@ -86,7 +86,9 @@ def problems(found: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
         follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "down"]
         parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
         # A line that the terminal breaks by itself is pasted as one.
-        parts.append(Segments([Segment(f"  Type: {each['command']}\n\n")]))
+        is_typed = each["command"].split()[1] == typed
+        todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Type: {each['command']}"
+        parts.append(Segments([Segment(f"  {todo}\n\n")]))
     return parts
 
 
@@ -131,7 +133,7 @@ def checks(answer: Mapping[str, Any]) -> RenderableType:
     for check in answer["checks"][len(answer["problems"]) :]:
         result = _state("ok") if check["ok"] else _state("down", "failed")
         table.add_row(result, check["check"], check["sentence"])
-    first = problems(answer["problems"]) or [Text(f"{answer['sentence']}\n")]
+    first = problems(answer["problems"], "doctor") or [Text(f"{answer['sentence']}\n")]
     return Group(*first, table)
 
 

@@ -20,7 +20,7 @@ RUNBOOK = {
     "stranger": "a-stranger-has-the-tag",
     "tags": "a-tag-is-wrong",
     "metadata": "a-node-cannot-read-its-metadata",
-    "unreadable": "the-arbiter-is-away",
+    "unreadable": "the-arbiter-is-unreachable",
 }
 """The kinds, each with its section of docs/runbook.md. Among equals, the first is first."""
 

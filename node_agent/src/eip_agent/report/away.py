@@ -35,8 +35,8 @@ class Away:
         is_back = not is_away and heard_at > self._began_at + _AGAIN_SECONDS
         if not (is_back if self._is_told else is_away):
             return _LOOK_SECONDS
-        sentence = f"The arbiter is away, or {s.node_name} is cut off from it: {cluster} may have"
-        sentence += " no automatic failover. A service that runs keeps running."
+        sentence = f"{s.node_name} cannot reach the arbiter: {cluster} may have no automatic"
+        sentence += " failover. A service that runs keeps running."
         told = {
             "EIP_EVENT": "away" if is_away else "back",
             "EIP_KEY": f"{cluster}/{s.instance_id}/away",

@@ -116,7 +116,7 @@ class Judge:
             for name, address in by_name
         ]
         addresses = [each for each in every if not _is_retired(each)]
-        found = problems(snapshot, addresses, seen, self.options)
+        found = problems(snapshot, addresses, seen, now_ms, self.options)
         return Cluster(snapshot.cluster_id, found, addresses, snapshot)
 
     def of(self, read: Read) -> Cluster:

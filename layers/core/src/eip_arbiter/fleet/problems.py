@@ -14,6 +14,7 @@ from typing import Any
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.decision.snapshot import Node, Order, Snapshot
 from eip_arbiter.decision.words import ago, harmless, listed
 from eip_arbiter.fleet import outages, readiness
@@ -76,13 +77,11 @@ class Served:
 
 
 def problems(
-    snapshot: Snapshot, addresses: list[Served], seen: Seen, options: str = ""
+    snapshot: Snapshot, addresses: list[Served], seen: Seen, now_ms: int, options: str = ""
 ) -> tuple[Problem, ...]:
     """The worst first, and consequences after their cause; `options` end each command."""
-    if not addresses:
-        return ()
-    now_ms, found = addresses[0].case.now_ms, dict[str, Problem]()
-    for each in _Finder(snapshot, addresses, seen).all():
+    found = dict[str, Problem]()
+    for each in _Finder(snapshot, addresses, seen).all(now_ms):
         before = seen.episodes.get(each.key)
         known = [each.since_ms, before.problem.since_ms if before and not before.gone_ms else 0]
         silenced_ms = seen.silences.get(each.key, 0)
@@ -139,13 +138,19 @@ class _Finder:
     addresses: list[Served]
     seen: Seen
 
-    def all(self) -> Iterator[Problem]:
+    def all(self, now_ms: int) -> Iterator[Problem]:
+        reports = [node.report for node in self.snapshot.own.values() if node.report]
+        if not self.snapshot.addresses and any(now_ms - r.said_at_ms < HOUR_MS for r in reports):
+            why = f"nothing usable has the tag eip-arbiter:cluster={self.snapshot.cluster_id}"
+            told = why, *map(harmless, self.seen.tags)
+            yield self._problem("tags", "", "it has no address", *told, severity=AT_RISK)
         for served in self.addresses:
             yield from self._of_the_service(served)
             yield from self._split_brain(served.case)
             yield from self._of_the_holder(served.case)
             yield from self._of_the_standbys(served)
-        yield from self._of_the_cluster(self.addresses[0].case)
+        for served in self.addresses[:1]:
+            yield from self._of_the_cluster(served.case)
 
     def _problem(
         self, kind: str, about: str, fact: str, *why: str, severity: str = NOTE, **more: Any
@@ -237,11 +242,13 @@ class _Finder:
             yield self._problem("failover", lead, fact, outlook.why, severity=AT_RISK, cause=cause)
 
     def _node(self, case: Case, node: Node, fact: str, why: str, **more: Any) -> Problem:
-        if absent(case, node) and node.report:
-            more["since_ms"] = node.report.said_at_ms
+        todo = f"run eip-agent doctor on {node.name} to see how to fix it"
+        if absent(case, node):
+            more["since_ms"] = node.report.said_at_ms if node.report else 0
+            todo = f"check that {node.instance_id} is up, and that its agent runs"
         if claims.instance_goes(node) == "terminated" and node is not case.holder:
-            more["request"] = {"verb": "forget", "node": node.instance_id}
-        return self._problem("node", node.instance_id, fact, f"{node.name} {why}", **more)
+            more["request"], todo = {"verb": "forget", "node": node.instance_id}, "replace it"
+        return self._problem("node", node.instance_id, fact, f"{node.name} {why}", todo, **more)
 
     def _of_the_cluster(self, case: Case) -> Iterator[Problem]:
         snapshot = self.snapshot

@@ -224,7 +224,7 @@ def _claimed(failed: Node, case: Case, next_names: Collection[str], at_ms: int) 
     for node in readiness.standbys(case):
         report, is_unable = node.report, case.unable(node) or readiness.left_stopped(case, node)
         is_next = node.name in next_names if next_names else not is_unable
-        if report is None or not is_next:
+        if report is None or not is_next or readiness.absent(case, node):
             continue
         claim = replace(
             report,

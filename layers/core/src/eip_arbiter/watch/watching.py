@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import gcd
 from typing import Protocol
 
@@ -86,9 +86,7 @@ class Watch:
                 unchecked, failed = unchecked + 1, [*failed, error]
                 said = f"{read.cluster_id} was not checked: {type(error).__name__}: {error}"
                 arbiter.telemetry.failed(said, cluster=read.cluster_id)
-        # One without addresses is looked at again once one is tagged.
-        gone = {cluster.cluster_id for cluster in found if not cluster.addresses}
-        now_known = (known | {cluster.cluster_id for cluster in found}) - gone
+        now_known = (known | {cluster.cluster_id for cluster in found}) - run.gone
         if now_known != known:
             self.memory.keep_clusters(now_known)
         counts = Counter(cluster.severity for cluster in found)
@@ -108,6 +106,8 @@ class _Run:
     tags: Tags
     away_ms: int
     rehearsals: Rehearsals
+    gone: set[str] = field(default_factory=set)
+    """Clusters of which nothing is left to tell: they are looked at again once they have a tag."""
 
     def look(self, read: Read, *, is_its_turn: bool) -> list[Cluster]:
         """How a cluster is; nothing for another stack's, or while no node has reported."""
@@ -123,6 +123,10 @@ class _Run:
         seen = self._tell(cluster, snapshot, seen)
         if seen != before:
             memory.keep_seen(snapshot.cluster_id, seen)
+        if not (
+            cluster.addresses or cluster.problems or any(e.told for e in seen.episodes.values())
+        ):
+            self.gone.add(cluster.cluster_id)
         return [cluster]
 
     def _compare(
