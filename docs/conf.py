@@ -34,7 +34,7 @@ PAGES = {
         "docs/reference",
         "docs/rules",
         "docs/events",
-        "docs/alarms",
+        "docs/troubles",
         "docs/cost",
         "docs/measured",
     ],

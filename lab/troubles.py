@@ -11,9 +11,11 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import cast
 
 from lab.cluster import enclosure
 from lab.cluster.protocol import ClusterError
+from lab.cluster.real import RealCluster
 from lab.mailbox import Mail, Mailbox, pasted
 from lab.real_site import Place, install, real_cluster
 from lab.site import CLUSTER_ID, ROOT, Site, status_of
@@ -168,6 +170,7 @@ def order_not_followed(it: OnCall) -> None:
     ended = next(line["sentence"] for line in lines if " ends: " in line["sentence"])
     it.arrives("`switchover`", ended.partition(" ends: ")[2])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))
+    cast("RealCluster", it.site.cluster).node(it.standby).wake_entrances()
 
 
 SCENES = {

@@ -27,7 +27,7 @@ groups:
             It has written no metrics for {{ $value | humanizeDuration }}. The node is down, the agent is stopped, or
             nobody scrapes it. On the node: systemctl status eip-agent. If you removed the node, silence this alert for
             7 days.
-          runbook_url: docs/runbook.md#a-standby-is-silent
+          runbook_url: docs/runbook.md#a-node-has-a-problem
 
       - alert: EipNodeCannotReachAws
         # Reports have two paths, and one is enough. The state has one.
@@ -45,7 +45,7 @@ groups:
             The service and the address stay where they are, but this node can neither report nor take over. If it is
             the only one, check its route and its role: eip-agent doctor. If all nodes have this alert, AWS is
             unreachable.
-          runbook_url: docs/runbook.md#nobody-answers-for-the-control-plane
+          runbook_url: docs/runbook.md#the-arbiter-is-unreachable
 
       - alert: EipNodeNotRegistered
         expr: eip_agent_registered == 0 and node:eip_agent_export_age_seconds < 120
@@ -69,7 +69,7 @@ groups:
           description: >-
             Either clients cannot reach {{ $labels.resource }}, or the agent on the active node does not report. First
             check whether the service answers.
-          runbook_url: docs/runbook.md#the-holder-is-silent
+          runbook_url: docs/runbook.md#down
 
       - alert: EipAddressHeldButNotServed
         expr: >-
@@ -83,7 +83,7 @@ groups:
           description: >-
             Clients reach a node that does not serve. pcs status and crm_resource --why --resource {{ $labels.resource }}
             say why Pacemaker does not start it.
-          runbook_url: docs/runbook.md#a-failover-would-not-work-now
+          runbook_url: docs/runbook.md#a-failover-would-not-work
 
       - alert: EipSplitView
         # Only a node whose agent is alive can be on the other side of a split. A dead node is no split-brain.
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: If the active node of {{ $labels.cluster_id }} fails now, Pacemaker starts {{ $labels.resource }} nowhere
           description: There is no standby that could run it. The command doctor and eip-agent status say why.
-          runbook_url: docs/runbook.md#a-failover-would-not-work-now
+          runbook_url: docs/runbook.md#a-failover-would-not-work
 
       - alert: EipReadinessUnknown
         expr: >-
@@ -125,4 +125,4 @@ groups:
           description: >-
             The agent cannot ask Pacemaker's scheduler on this node, or the node is not a member of the cluster. On the
             node: eip-agent doctor.
-          runbook_url: docs/runbook.md#a-failover-would-not-work-now
+          runbook_url: docs/runbook.md#a-failover-would-not-work

@@ -34,4 +34,4 @@ def test_every_metric_that_an_alarm_watches_is_on_the_page() -> None:
         if resource["Type"] == "AWS::CloudWatch::Alarm"
     ]
     own = {a["MetricName"] for a in alarms if "Fn::Sub" in str(a.get("Namespace"))}
-    assert own == reference.METRICS.keys()
+    assert own == reference.METRICS.keys() - {"Down", "AtRisk"}, "those two are for graphs"

@@ -8,13 +8,12 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.telemetry import ALARMING, PowertoolsTelemetry
-from eip_arbiter.watch.levels import levels
 from template.translated import ROOT, SECTIONS, properties
 
 from acceptance.plan import MADE
 
-LEVELS = set(levels())
-"""The metrics that the watch writes each minute."""
+LEVELS = {"Unchecked"}
+"""Of the metrics that the watch writes each minute, those with an alarm."""
 
 
 def written(capsys: pytest.CaptureFixture[str], metric: str) -> list[dict[str, Any]]:
@@ -80,10 +79,10 @@ def test_every_alarm_watches_a_metric_that_is_written(
         ]
         assert alarm["Dimensions"] == [{"Name": "Stack", "Value": {"Ref": "AWS::StackName"}}]
         assert len(matching) == 1
-        # No data is the calm state of a metric that is written on events only. Of a level it is no
-        # word at all; that nobody looks is one alarm's own trouble.
-        missing = {"NotReady": "breaching", **dict.fromkeys(LEVELS - {"NotReady"}, "ignore")}
-        assert alarm["TreatMissingData"] == missing.get(alarm["MetricName"], "notBreaching")
+        # No data is calm for a metric that is written on events only. Of a level it means that the
+        # check does not run.
+        missing = "breaching" if alarm["MetricName"] in LEVELS else "notBreaching"
+        assert alarm["TreatMissingData"] == missing
 
 
 def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
@@ -95,7 +94,7 @@ def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
         assert len(text) < 1024 - 150, "with the names filled in CloudWatch takes 1024 characters"
         said, typed, clusters, runbook = re.split(r" (?:Type|Clusters|Runbook): ", text)
         assert len(said.split()) >= 20
-        assert typed.startswith("aws ")
+        assert typed.startswith(("aws ", "eip-arbiter "))
         assert clusters.endswith("#dashboards:name=${Dashboard}")
         assert runbook.removeprefix("${RunbookUrl}#") in SECTIONS
         assert alarm["ComparisonOperator"] == "GreaterThanThreshold"
@@ -131,7 +130,7 @@ def test_what_nobody_would_else_see_has_an_alarm(resources: dict[str, Any]) -> N
     }
     names = [name for name, _ in seen]
     rules = [r for r in resources.values() if r["Type"] == "AWS::Events::Rule"]
-    # The schedule's is the readiness alarm, which takes no data for trouble.
+    # The schedule's is WatchAlarm, which takes no data for trouble.
     assert names.count("FailedInvocations") == len(rules) - 1
     assert names.count("AsyncEventsDropped") == 2, "of each function that events come to"
     assert {"Throttles", "RejectedReports"} <= set(names)

@@ -33,6 +33,7 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
         "AWS::StackName": "the-stack",
         "Table": "the-table",
         "Bus": "the-bus",
+        "Notices": "arn:aws:sns:eu-central-1:123456789012:notices",
     }
     return {
         name: str(known[value["Ref"]] if isinstance(value, dict) else value)

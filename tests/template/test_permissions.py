@@ -9,12 +9,10 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitrate.announcing import (
     ADDRESS_MOVED,
-    HOLDER_SILENT,
-    MOVE_FAILED,
-    NOT_READY,
+    HEARTBEAT,
+    PROBLEM_BEGAN,
+    PROBLEM_ENDED,
     SOURCE,
-    SPLIT_BRAIN,
-    STRANGER,
 )
 from eip_contract.envelope import SOURCE_PREFIX, source_for
 from eip_contract.report import DETAIL_TYPE
@@ -132,7 +130,7 @@ def test_functions_may_do_what_they_do_and_nothing_else(resources: dict[str, Any
     logs = {"logs:CreateLogStream", "logs:PutLogEvents"}
     table = {"dynamodb:GetItem", "dynamodb:PutItem", "dynamodb:UpdateItem"}
     routes = LOOK_AT_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
-    common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents"}
+    common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents", "sns:Publish"}
     # An operator's verb registers nobody, so it describes no instance.
     looking, many = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
     assert actions(statements(resources, "OperateRole")) == looking | many | {"dynamodb:Query"}
@@ -154,7 +152,7 @@ def test_a_dry_run_of_the_watch_answers_for_the_arbiters_moves(resources: dict[s
     assert moving[0] == moving[1] != []
 
 
-MOVES = {ADDRESS_MOVED, SPLIT_BRAIN, MOVE_FAILED, STRANGER}
+MOVES = {ADDRESS_MOVED}
 
 
 @pytest.mark.parametrize(
@@ -162,7 +160,7 @@ MOVES = {ADDRESS_MOVED, SPLIT_BRAIN, MOVE_FAILED, STRANGER}
     [
         ("ArbitrateRole", MOVES),
         ("OperateRole", MOVES),
-        ("WatchRole", MOVES | {HOLDER_SILENT, NOT_READY}),
+        ("WatchRole", MOVES | {PROBLEM_BEGAN, PROBLEM_ENDED, HEARTBEAT}),
     ],
 )
 def test_the_arbiter_announces_under_its_own_name_only(
@@ -172,8 +170,10 @@ def test_the_arbiter_announces_under_its_own_name_only(
     assert announce["Resource"]["Fn::Sub"].endswith(":event-bus/${AWS::StackName}")
     equal = announce["Condition"]["ForAllValues:StringEquals"]
     assert equal["events:source"] == SOURCE
-    assert set(equal["events:detail-type"]) == kinds
+    assert set(listed(equal["events:detail-type"])) == kinds
     assert announce["Condition"]["Null"] == dict.fromkeys(equal, "false")
+    (mail,) = [s for s in statements(resources, role) if s["Action"] == "sns:Publish"]
+    assert mail["Resource"] == {"Ref": "Notices"}
 
 
 class TestNodePolicy:
@@ -236,18 +236,14 @@ def test_only_eventbridge_of_this_account_may_write_to_the_dead_letter_queue(
     assert statement["Condition"] == {"StringEquals": of_account, "ArnLike": of_rules}
 
 
-def test_only_rules_and_the_alarms_of_this_account_may_publish_notices(
+def test_the_topics_policy_admits_only_the_alarms_of_this_account(
     resources: dict[str, Any],
 ) -> None:
-    rules, alarms = statements(resources, "NoticesPolicy")
-    for statement in (rules, alarms):
-        assert (statement["Action"], statement["Resource"]) == ("sns:Publish", {"Ref": "Notices"})
+    (alarms,) = statements(resources, "NoticesPolicy")
+    assert (alarms["Action"], alarms["Resource"]) == ("sns:Publish", {"Ref": "Notices"})
     assert alarms["Principal"] == {"Service": "cloudwatch.amazonaws.com"}
     condition = {"StringEquals": {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}}
     assert alarms["Condition"] == condition
-    # EventBridge's guide wants no condition in a topic's policy for its rules.
-    assert rules["Principal"] == {"Service": "events.amazonaws.com"}
-    assert "Condition" not in rules
 
 
 def test_only_rules_may_invoke_a_function_each_its_own_target(resources: dict[str, Any]) -> None:
