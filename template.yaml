@@ -648,7 +648,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub >-
-        An event or a mail could not be sent. A problem is sent again each minute, a move is not. The move itself is
+        An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
         not affected. The log line "was not sent" has the whole event, and the history has every move.
         Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}

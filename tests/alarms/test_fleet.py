@@ -13,6 +13,8 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
+from core.watch.watched import Watched
+from eip_arbiter.arbitrate.announcing import ADDRESS_MOVED, Announcement
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.watch.watching import Watch
@@ -68,3 +70,37 @@ def test_each_trouble_is_one_alert_on_the_pager_and_one_mail_at_each_end(
     assert wrong(troubles, paged) == []
     assert beats == minutes - 1
     assert len(mailbox.new()) == len(paged)
+
+
+@pytest.mark.parametrize("service", ["sns", "events"])
+def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
+    aws: EmbeddedAws, local: Local, cluster: Cluster, service: str
+) -> None:
+    local.settle_on_n1(cluster)
+    events = list[dict[str, Any]]()
+    aws.events.subscribe(lambda _bus, event: events.append(event))
+    arbiter = replace(local.arbiter, announcer=local.announcer(aws))
+    watch, key = replace(Watched(local, cluster).watch, arbiter=arbiter), f"{cluster.id}/eip/down"
+    for minute in range(9):
+        if minute in (0, 5):
+            aws.faults.set("error", service=service, code="AccessDenied", status=403)
+        if minute in (3, 7):
+            aws.faults.clear()
+        local.hear(cluster.runs("n1", state="stopped" if minute < 5 else "started"), 60)
+        local.hear(cluster.stands_by("n2"))
+        watch.run()
+    told = [e["detail-type"] for e in events if e["detail"].get("key") == key]
+    assert told == ["Problem Began", "Problem Ended"]
+    watch.memory.silence(cluster.id, {key: 2**42})
+    local.hear(cluster.runs("n1"), 3_600)
+    watch.run()
+    assert not watch.memory.seen(cluster.id).silences.get(key), "the next outage is another one"
+
+
+def test_a_nodes_name_is_no_link_in_a_mail(aws: EmbeddedAws, local: Local) -> None:
+    mailbox, announcer = Mailbox(aws), local.announcer(aws)
+    said = {"sentence": "www.evil.example cannot take over.", "why": "See www.evil.example."}
+    announcer.announce(Announcement(ADDRESS_MOVED, {**said, "cluster_id": "web", "runbook": "x"}))
+    assert announcer.send()
+    (mail,) = mailbox.new()
+    assert mail.subject == "www[.]evil[.]example cannot take over."

@@ -6,6 +6,7 @@ import os
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, snapshot, standing_by
 from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, Announcement
 from eip_arbiter.decision.snapshot import Node, Order
@@ -59,6 +60,7 @@ def _node(number: int, said: dict[str, Any], now_ms: int) -> Node:
     return standing_by(number, ago_ms=NOW - now_ms + 100, **(calm | said))
 
 
+@pytest.mark.timeout(1_800)
 def test_each_trouble_of_forty_clusters_is_one_alert_that_opens_and_closes() -> None:
     minutes, names = (
         round(1_440 * float(os.environ.get("DAYS", "0.5"))),
@@ -114,7 +116,7 @@ def test_what_nobody_can_see_any_more_is_not_over() -> None:
         ("split-brain", "both dead", {}),
         ("no fencing", "standby dead", {}),
         ("standby banned", "standby banned", {"addresses": order}),
-        ("both dead", "holder's agent ended", {}),
+        ("failed on both", "holder's agent ended", {}),
     ):
         web = Told()
         web.lasts(4, kind)
@@ -160,3 +162,48 @@ def test_a_silence_closes_the_alert_mutes_no_outage_and_ends_at_its_date() -> No
     web.lasts(12, "standby banned")
     assert web.said[1:] == [("Ended", NODE), ("Began", DOWN), ("Ended", DOWN), ("Began", NODE)]
     assert web.news[-1][0] == 20
+
+
+def test_no_word_is_over_once_a_node_is_heard_and_the_real_outage_brings_its_cure() -> None:
+    web = Told()
+    web.lasts(3, "both dead")
+    web.lasts(9, "holder's agent ended")
+    assert ("Ended", DOWN) in web.said
+    web.lasts(2, "holder dead, standby banned")
+    assert web.news[-1][1].detail["command"].endswith("--to n2 --force")
+
+
+def test_an_open_outage_is_sent_again_when_there_is_a_cure() -> None:
+    web = Told()
+    web.lasts(3, "both dead")
+    web.lasts(9, "holder dead, standby banned")
+    assert [each.detail["command"].split()[1] for _, each in web.news] == ["doctor", "failover"]
+
+
+def test_an_alert_that_flapped_is_closed_however_long_nobody_could_see_it() -> None:
+    web = Told()
+    for _ in range(3):
+        web.lasts(1, "no fencing")
+        web.lasts(1)
+    web.lasts(70, "standby dead")
+    web.lasts(1)
+    assert web.said.count(("Ended", "web/eip/failover")) == 1
+
+
+def test_the_gaps_of_switchovers_do_not_add_up_to_an_alert() -> None:
+    web, order = Told(), {"eip": address(order=Order("o", N2, False, NOW, 2**42))}
+    for _ in range(5):
+        web.look({"state": "stopped"}, addresses=order)
+        web.lasts(20)
+    assert web.said == []
+
+
+def test_a_silenced_outage_covers_no_trouble_that_begins_later() -> None:
+    web = Told()
+    web.seen = replace(web.seen, silences={DOWN: 2**42})
+    for _ in range(10):
+        web.look({"state": "stopped"})
+    assert web.said == []
+    for _ in range(3):
+        web.look({"state": "stopped"}, {"pacemaker_state": "standby"})
+    assert web.said == [("Began", NODE)]

@@ -266,6 +266,9 @@ class WatchMemory:
         """The watch reads no history."""
         return ()
 
+    def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+        """Nobody silences anything here."""
+
     def ran(self, at_ms: int) -> int:
         """Remembers this run, and gives the one before."""
         before, self._kept["*"] = self._kept.get("*", 0), at_ms

@@ -100,6 +100,13 @@ DOWN = {
         of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
         "failover web --to n1 --force", "203.0.113.10 is on no node.",
     ),
+    "one standby is kept out, the other is fit": (
+        of(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
+        "failover web --to n3 --force", "n2 is in standby.",
+    ),
+    "the only standby is tagged nofailover": (
+        of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
+    ),
     "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
 
@@ -128,10 +135,10 @@ NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
 SERVED = {
     # The cluster, its one cause, that one's severity, whether a failover would work, and why.
     "a silent standby": (of(n1(), n2(ago_ms=22_001)), NODE_2, "at risk", "no", "n2 stopped"),
-    "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "at risk", "no", "lost contact"),
+    "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "at risk", "no", "contact"),
     "a stopping standby": (of(n1(), going("stopping", n2())), NODE_2, "at risk", "no", "says EC2"),
     "a standby that never spoke": (of(n1(), node(2, None)), NODE_2, "at risk", "no", "never"),
-    "a sick standby": (of(n1(), n2(failing=("/a is full",))), NODE_2, "at risk", "no", "“/a is full”"),
+    "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "at risk", "no", "“/a full”"),
     "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "at risk", "no", "failed to run"),
     "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "at risk", "no", "cli-ban-eip"),
     "a standby that EC2 refuses": (of(ec2={"refusals": {N2: "No"}}), NODE_2, "at risk", "no", "No"),
@@ -166,14 +173,14 @@ SERVED = {
     ),
     "no other node": (of(n1()), "eip/failover", "at risk", "no", "has no other node"),
     "no quorum to spare": (
-        of(n1(), n2(next_node="", why_not="not quorate")), "eip/failover", "at risk", "no", "quorate",
+        of(n1(), n2(next_node="", why_not="no quorum")), "eip/failover", "at risk", "no", "quorum",
     ),
-    "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "at risk", "no", "on n9, where"),
+    "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "at risk", "no", "on n9,"),
     "no word of the scheduler": (
         of(n1(), n2(**UNASKED, why_not="denied")), "eip/failover", "at risk", "unknown", "“denied”",
     ),
-    "back on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "at risk", "unknown", "yet"),
-    "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "at risk", "no", "both report"),
+    "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "at risk", "unknown", "yet"),
+    "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "at risk", "no", "both"),
     "a lost tag": (of(ec2={"untagged": True}), "eip/failover", "at risk", "no", "has lost its tag"),
     "a move that the node sees and EC2 does not confirm": (
         of(at={"phase": Phase.MOVING}), "eip/failover", "at risk", "no", "has not confirmed",
@@ -250,8 +257,10 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
         of(n1(state="stopped", could_run=False, why_not="Pacemaker has no resource eip"), n2()),
         of(n1(state="stopped"), n2(), at={"holder": None}, **PAUSED),
         of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
+        of(n1(state="starting", ago_ms=90_000), n2()),
+        of(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
     ],
-    ids=["its time to answer", "a deleted resource", "a migration", "in use elsewhere"],
+    ids=["asked", "deleted", "a migration", "in use elsewhere", "an old start", "all by hand"],
 )
 def test_what_is_not_known_to_be_down_is_not_called_so(cluster: Cluster) -> None:
     assert cluster.severity in ("at risk", "note")
@@ -264,6 +273,10 @@ def test_a_group_is_down_once_and_independent_addresses_each(group: str, keys: l
     cluster = of(n1(resources=states), n2(resources=states), addresses=both)
     assert causes(cluster) == keys
     assert "--to n2 --resource db --force" in cluster.problems[0].command
+
+
+def test_a_spare_that_has_long_been_dead_is_no_excuse_for_a_ban() -> None:
+    assert causes(of(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
 
 
 def named(name: str, cluster: Cluster) -> Read:

@@ -16,6 +16,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, SCHEMA_VERSION, SOURCE, Announcement
 from eip_arbiter.aws.clients import EVENTS_CONFIG
+from eip_arbiter.decision.words import unlinked
 from eip_arbiter.ports import Telemetry
 from eip_arbiter.problem import typed
 from eip_arbiter.settings import Settings
@@ -44,15 +45,16 @@ class BusAndTopic:
         self._waiting.append(announcement)
 
     def send(self) -> bool:
-        """One PutEvents for each announcement, and one Publish unless it is quiet."""
+        """One PutEvents for each, and one Publish unless it is quiet. The bus alone counts."""
         waiting, self._waiting = self._waiting, []
         return all([self._send(each) for each in waiting])  # noqa: C419 - each one is tried
 
     def _send(self, announcement: Announcement) -> bool:
         kind, settings = announcement.kind, self._settings
         detail = {"schema_version": SCHEMA_VERSION, **announcement.detail}
-        cluster_id = detail.get("cluster_id", "")
+        cluster_id, is_taken = detail.get("cluster_id", ""), False
         if cluster_id:
+            detail |= {name: unlinked(detail[name]) for name in ("sentence", "why")}
             detail.setdefault("command", typed(cluster_id, {"verb": "history"}, settings.options))
         entry: Any = {"Source": SOURCE, "DetailType": kind, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
@@ -60,7 +62,8 @@ class BusAndTopic:
             answer = self._events.put_events(Entries=[entry])
             (taken,) = answer["Entries"]
             failure = f"{taken.get('ErrorCode', '')} {taken.get('ErrorMessage', '')}".strip()
-            if not failure and not detail.get("quiet"):
+            is_taken = not failure
+            if is_taken and not detail.get("quiet"):
                 subject, text = detail["sentence"][:LONGEST_SUBJECT], mail(kind, detail, settings)
                 self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
         except (ClientError, BotoCoreError) as error:
@@ -69,7 +72,7 @@ class BusAndTopic:
             self._telemetry.count("EventsLost", cluster_id or settings.stack_name)
             said = f"{kind!r} was not sent: {failure}"
             self._telemetry.failed(said, cluster=cluster_id, event_detail=detail)
-        return not failure
+        return is_taken
 
 
 def mail(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:

@@ -17,7 +17,12 @@ def harmless(text: str) -> str:
     text = "".join(c if c.isprintable() else " " for c in text).translate(_HARMLESS)
     text = re.sub(r"(?<![a-zA-Z0-9])@|&(?=#?\w+;)", r"\g<0> ", text).replace("](", "] (")
     # A line that begins like ours might be pasted.
-    return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", _LINK.sub(r"[\g<0>]", text))
+    return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", unlinked(text))
+
+
+def unlinked(text: str) -> str:
+    """`example[.]com`. A node chooses its own name, so mails do this to whole sentences."""
+    return _LINK.sub(r"[\g<0>]", text)
 
 
 def quoted(*texts: str) -> str:

@@ -43,7 +43,18 @@ def outage(case: Case, word: Ec2Word) -> Outage | None:
     # So it is during a migration, while another resource agent serves.
     if case.holder is None and case.is_paused:
         return None
+    if any(_serves_unasked(case, other) for other in standbys(case)):
+        return None
     return _of_the_node(case, node) or _of_the_address(case, word) or _of_the_service(case, node)
+
+
+def _serves_unasked(case: Case, node: Node) -> bool:
+    """Whether people have brought both service and address to this node."""
+    report, address = node.report, case.address
+    if report is None or report.said_at_ms - address.changed_at_ms < DESCRIBED_LATE_MS:
+        return False
+    has_it = address.public_ip in (report.public_ips or ())
+    return has_it and case.state_on(node) == "started" and not absent(case, node)
 
 
 def _of_the_node(case: Case, node: Node) -> Outage | None:
@@ -81,7 +92,7 @@ def _of_the_address(case: Case, word: Ec2Word) -> Outage | None:
 
 def _of_the_service(case: Case, node: Node) -> Outage | None:
     said, resource, report = chance(case, node), case.address.resource, node.report
-    if report is None or said.why_not.startswith(NO_RESOURCE):
+    if report is None or absent(case, node) or said.why_not.startswith(NO_RESOURCE):
         return None
     since_ms = max(report.said_at_ms - said.for_ms, case.address.changed_at_ms)
     if said.state == "starting":
@@ -118,10 +129,12 @@ def cure(case: Case, word: Ec2Word) -> dict[str, Any]:
     is_at_work = any(case.state_on(n) == "starting" and not absent(case, n) for n in nodes)
     if is_astray or is_at_work or case.ordered.order:
         return {"verb": "doctor" if is_astray else "status"}
+    # What nothing speaks against comes before what somebody may have meant to keep out.
+    nodes.sort(key=lambda node: bool(unfit(case, node)))
     target = next((node for node in nodes if _could_be_forced(case, node, word)), None)
     if target is None:
         return {"verb": "doctor"}
-    is_named = len(case.snapshot.nodes_named(target.name)) == 1
+    is_named = len(case.snapshot.nodes_named(target.name)) == 1 and "." not in target.name
     which = {"resource": case.address.resource} if len(case.snapshot.addresses) > 1 else {}
     name = target.name if is_named else target.instance_id
     return {"verb": "failover", "target": name, "force": True, **which}
@@ -133,7 +146,7 @@ def _asks(case: Case, node: Node) -> bool:
 
 def _could_be_forced(case: Case, node: Node, word: Ec2Word) -> bool:
     said = chance(case, node)
-    is_refused = node.instance_id in word.refusals or node.lacks(case.address.private_ip_index)
+    is_refused = node.instance_id in word.refusals or case.passed_over(node)
     if absent(case, node) or orders.obstacle(case, node, force=True) or is_refused:
         return False
     if orders.is_served(case, node) or case.would_lose(node):

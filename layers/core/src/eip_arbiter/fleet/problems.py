@@ -27,6 +27,9 @@ SOON_MS = 20_000
 """Longer than a failover takes."""
 AT_WORK_MS = 120_000
 """Longer than Pacemaker takes to stop a service and start it elsewhere, as a rule."""
+NO_WORD = "DOWN or cut off from AWS: no word from"
+TOGETHER_MS = 300_000
+"""Problems that one fault causes have all been seen so long after it."""
 _CAUSES = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "copies"),
@@ -91,8 +94,11 @@ def problems(
             since_ms=min(filter(None, known), default=now_ms),
             silenced_until_ms=silenced_ms if silenced_ms > now_ms else 0,
         )
-        found[each.key] = min(found.get(each.key, whole), whole, key=_rank)
-    caused = [replace(each, cause=_cause(each, found)) for each in found.values()]
+        found[each.key] = min(found.get(each.key, whole), whole, key=lambda p: (_rank(p), p.cause))
+    # While one address serves, the outage of another one explains nothing about its standbys.
+    is_all_down = all(each.outage for each in addresses)
+    kinds = [kind for kind in _CAUSES if kind != "down" or is_all_down]
+    caused = [replace(each, cause=_cause(each, found, kinds)) for each in found.values()]
     return tuple(sorted(caused, key=lambda p: (_lead(p, caused), bool(p.cause), _rank(p))))
 
 
@@ -106,12 +112,16 @@ def _lead(problem: Problem, caused: list[Problem]) -> tuple[bool, tuple[int, int
     return bool(cause.silenced_until_ms), _rank(cause)
 
 
-def _cause(problem: Problem, found: dict[str, Problem]) -> str:
+def _cause(problem: Problem, found: dict[str, Problem], kinds: list[str]) -> str:
     """The key of the first cause of all, "" for none."""
-    kinds = [kind for kind, follow in _CAUSES.items() if problem.kind in follow]
-    causes = (each for kind in kinds for each in found.values() if each.kind == kind)
-    cause = next(causes, found.get(problem.cause))
-    return "" if cause is None else _cause(cause, found) or cause.key
+    possible = [kind for kind in kinds if problem.kind in _CAUSES[kind]]
+    causes = (each for kind in possible for each in found.values() if each.kind == kind)
+    for cause in filter(None, (*causes, found.get(problem.cause))):
+        # A node that has been gone for days, or what is silenced, is no excuse for what is new.
+        is_old = problem.since_ms - cause.since_ms > TOGETHER_MS
+        if not (is_old and (cause.kind == "node" or cause.silenced_until_ms)):
+            return _cause(cause, found, kinds) or cause.key
+    return ""
 
 
 def doing(case: Case, order: Order) -> str:
@@ -147,8 +157,10 @@ class _Finder:
         for served in self.addresses:
             yield from self._of_the_service(served)
             yield from self._split_brain(served.case)
-            yield from self._of_the_holder(served.case)
-            yield from self._of_the_standbys(served)
+            lead = min(each.resource for each in served.case.group)
+            down = f"{self.snapshot.cluster_id}/{lead}/down" if served.outage else ""
+            for each in (*self._of_the_holder(served), *self._of_the_standbys(served)):
+                yield replace(each, cause=down or each.cause)
         for served in self.addresses[:1]:
             yield from self._of_the_cluster(served.case)
 
@@ -170,7 +182,7 @@ class _Finder:
         if outage := served.outage:
             it = f"{self.snapshot.cluster_id} ({listed(each.public_ip for each in case.group)})"
             fact = f"DOWN: nobody serves {it}"
-            fact = fact if outage.certain else f"DOWN or cut off from AWS: no word from {it}"
+            fact = fact if outage.certain else f"{NO_WORD} {it}"
             request = outages.cure(case, served.word)
             yield self._problem(
                 *("down", lead, fact, outage.why, *outages.others(case, served.outlook)),
@@ -201,8 +213,8 @@ class _Finder:
             more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "patience_ms": SOON_MS}
             yield self._problem("split-brain", "", fact, *why, severity=AT_RISK, **more)
 
-    def _of_the_holder(self, case: Case) -> Iterator[Problem]:
-        node = case.holder
+    def _of_the_holder(self, served: Served) -> Iterator[Problem]:
+        case, node = served.case, served.case.holder
         if node is None:
             return
         said, resource = chance(case, node), case.address.resource
@@ -211,6 +223,8 @@ class _Finder:
             why = f"cannot tell whether {resource} runs there: see its agent's setting resources"
         elif why is None and said.could_run is False and not case.ordered.order:
             why = f"has the address, but cannot keep running {resource}{readiness.says(said)}"
+        elif why is None and said.state != "started" and not served.outage:
+            why = f"does not run {resource}"
         if why:
             fact = f"{node.name}, the active node, needs a look"
             yield self._node(case, node, fact, why, severity=AT_RISK)

@@ -118,7 +118,8 @@ def _obstacle(case: Case, word: Ec2Word) -> str | None:
     if not standbys(case):
         return "the cluster has no other node"
     if case.holder is None:
-        return f"no node has asked for {address.public_ip} yet, so it stays where it was found"
+        unasked = f"have not asked for {address.public_ip} yet, so it stays where it was found"
+        return f"the nodes {claims.in_use(case.snapshot, address, case.now_ms) or unasked}"
     for node in nodes:
         # Nodes tell whom they see by these names, so what they say of one is said of both.
         if len(twins := sorted(n.instance_id for n in nodes if n.name == node.name)) > 1:

@@ -20,7 +20,7 @@ from eip_arbiter.problem import AT_RISK, DOWN
 from eip_arbiter.watch.comparing import Tags, as_tagged, read_tags
 from eip_arbiter.watch.drifting import put_in_place
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, without_mended
-from eip_arbiter.watch.telling import told
+from eip_arbiter.watch.telling import told, untold
 
 RUN_MS = 40_000
 """So much of the function's time is for all clusters."""
@@ -42,6 +42,10 @@ class WatchMemory(FleetReader, Protocol):
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are, even after their tags are gone."""
+        ...
+
+    def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """Notes until when problems are silenced, by their keys; 0 ends a silence."""
         ...
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
@@ -154,15 +158,20 @@ class _Run:
         """Tells people and the history. What was not sent is told again in a minute."""
         arbiter, now_ms = self.watch.arbiter, self.watch.arbiter.clock()
         episodes, news = told(cluster, seen, now_ms)
-        lines = [f"{each.detail['sentence']} {each.detail['why']}".rstrip() for each in news]
+        lines = []
         if self.away_ms > AWAY_MS:
             # The nodes may not have been heard yet: their silence is the arbiter's own.
             episodes, news = dict(seen.episodes), []
             lines = [f"The control plane was away for up to {lasting(self.away_ms)}."]
         for each in news:
             arbiter.announcer.announce(each)
-        if not arbiter.announcer.send():
-            return seen
+            if arbiter.announcer.send():
+                lines.append(f"{each.detail['sentence']} {each.detail['why']}".rstrip())
+            else:
+                episodes[each.detail["key"]] = untold(each.detail["key"], episodes, seen)
+        # The next outage is another one than that which somebody silenced.
+        if over := {key: 0 for key in seen.silences.keys() - episodes if key.endswith("/down")}:
+            self.watch.memory.silence(snapshot.cluster_id, over)
         entries = []
         for number, text in enumerate(lines):
             arbiter.telemetry.decided("problem", text, cluster=snapshot.cluster_id)
