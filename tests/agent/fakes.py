@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.envelope import parse_envelope
 from eip_contract.report import parse_report
-from eip_contract.state_item import to_attribute
+from eip_contract.state_item import FOUND, WATCH_SORT_KEY, to_attribute
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -45,6 +45,8 @@ class FakeRegion:
     order: dict[str, Any] | None = None
     reason: str = ""
     """What a start is told while it waits."""
+    found: str = ""
+    """What the per-minute check has written, as JSON."""
     known: bool = True
     untagged: bool = False
     peer_seq: int = 5
@@ -166,6 +168,9 @@ class _Handler(BaseHTTPRequestHandler):
         elif service == "url":
             region.take_by_url(request)
             self._send(200, json.dumps({"Item": region.item()}))
+        elif target.endswith("GetItem") and request["Key"]["sk"]["S"] == WATCH_SORT_KEY:
+            item = {"Item": {FOUND: {"S": region.found}}} if region.found else {}
+            self._send(200, json.dumps(item))
         elif target.endswith("GetItem"):
             region.reads.append(request["ConsistentRead"])
             self._send(200, json.dumps({"Item": region.item()} if region.known else {}))

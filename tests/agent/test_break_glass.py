@@ -70,6 +70,18 @@ def test_whoever_runs_it_now_is_named_and_may_have_it_back() -> None:
     assert found.afterwards == "crm_resource --clear --resource web --node n2"
 
 
+@pytest.mark.parametrize(
+    ("role", "ips", "is_done"),
+    [("started", [PUBLIC_IP], True), ("started", [], False), ("stopped", [PUBLIC_IP], False)],
+)
+def test_there_is_nothing_to_do_once_address_and_service_are_both_here(
+    role: str, ips: list[str], *, is_done: bool
+) -> None:
+    found = advise(known(), with_view(node_name="n1", roles={"eip": role}), {}, "eip", ips)
+    assert ("there is nothing to do" in found.known) is is_done
+    assert found.ec2 == ("" if is_done else ASSOCIATE)
+
+
 def test_where_the_address_cannot_come_no_command_is_told() -> None:
     for less, says in (
         (known(private_ips={ME: ()}), "has no private address number 0"),
@@ -127,6 +139,16 @@ def test_a_node_without_agent_and_control_plane_says_what_to_type(node: FakeNode
     assert "n2 does not answer Corosync" in told.stdout
     (address,) = json.loads(break_glass(node, "--json").stdout)["addresses"]
     assert (address["pacemaker"], address["ec2"]) == (CLEAN_UP, ASSOCIATE)
+
+
+def test_asked_again_it_knows_that_its_commands_were_run(node: FakeNode) -> None:
+    dead_control_plane(node)
+    node.stop()
+    node.region.public_ips = [PUBLIC_IP]
+    node.write_cluster(peer_online=False, links_up=False, resource_state="Started")
+    told = break_glass(node).stdout
+    assert f"{PUBLIC_IP} (eip): it is on n1 now, which runs eip: there is nothing to do" in told
+    assert "aws ec2" not in told
 
 
 def test_a_node_that_knows_nothing_says_who_does(node: FakeNode) -> None:

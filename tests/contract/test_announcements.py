@@ -1,4 +1,4 @@
-"""The schemas of what is announced and their samples. `tests/alarms` holds real events against them."""
+"""The schemas of what is announced, and their samples; `tests/alarms` checks real events."""
 
 from __future__ import annotations
 

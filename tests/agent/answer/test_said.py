@@ -23,8 +23,8 @@ def test_an_agent_tells_what_was_taken_and_since_when_it_fails(node: FakeNode) -
     after = node.status()
     assert after["lasts_seconds"]["publishing"] >= 0
     page = status_page(after, 0)
-    assert page.splitlines()[1].startswith("trouble      EventBridge takes no report (for ")
-    assert f"last said    report {after['taken']['incarnation']}.{after['taken']['seq']}" in page
+    assert page.splitlines()[1].startswith("problems     EventBridge accepts no reports (for ")
+    assert f"last sent    report {after['taken']['incarnation']}.{after['taken']['seq']}" in page
 
 
 def test_an_instance_that_nobody_takes_in_is_told_as_that(node: FakeNode) -> None:

@@ -45,49 +45,49 @@ def answer(**changes: Any) -> dict[str, Any]:
 def test_the_page_says_what_is_wrong_before_all_else() -> None:
     assert status_page(answer(), NOW).splitlines() == [
         "agent        version 1.0",
-        "trouble      lost sight of n2 (for 4 s)",
+        "problems     this node cannot reach n2 (for 4 s)",
         "             failing check: unit web.service",
-        "             a refused start of eip is to be forgotten",
+        "             a refused start of eip will be cleaned up",
         "sees         Pacemaker online, quorate (two_node), members: n1",
         "             eip: starting",
         "             public addresses here: none",
-        "last said    report 4.9, claim, 1.4 s ago, 9 sent",
-        "was answered 0.2 s ago",
-        "             eip: 203.0.113.7 is held by n2, term 3, settled",
+        "last sent    report 4.9, claim, 1.4 s ago, 9 sent",
+        "state read   0.2 s ago",
+        "             eip: 203.0.113.7 is on n2",
     ]
 
 
 def test_without_trouble_it_says_no_more_than_it_knows() -> None:
     calm = answer(refused_starts=[], failing_checks=[])
     calm["report"] |= {"suspects": []}
-    assert "trouble      none that this agent can see" in status_page(calm, NOW)
+    assert "problems     none that this agent can see" in status_page(calm, NOW)
 
 
 def test_an_agent_that_knows_nothing_yet_says_so_and_nothing_reaches_the_terminal() -> None:
     page = status_page(answer(report=None, status_age_seconds=None, reading="x\x1b[2J"), NOW)
     assert "the state cannot be read: x?[2J" in page
     assert "the agent has composed no report so far" in page
-    assert "was answered never" in page
-    assert "last said" not in page
+    assert "state read   never" in page
+    assert "last sent" not in page
 
 
 def test_what_eventbridge_did_not_take_was_not_said() -> None:
     taken = {"incarnation": 4, "seq": 7, "cause": "heartbeat", "ago_seconds": 85.0}
     refused = answer(publishing="dns: x", lasts_seconds={"publishing": 85.0}, taken=taken)
     lines = status_page(refused, NOW).splitlines()
-    assert lines[1] == "trouble      EventBridge takes no report (for 85 s): dns: x"
-    assert "last said    report 4.7, heartbeat, 85.0 s ago, 9 sent" in lines
-    assert "             not taken so far: report 4.9, claim, 1.5 s old" in lines
+    assert lines[1] == "problems     EventBridge accepts no reports (for 85 s): dns: x"
+    assert "last sent    report 4.7, heartbeat, 85.0 s ago, 9 sent" in lines
+    assert "             not sent yet: report 4.9, claim, 1.5 s old" in lines
     assert not [line for line in lines if "ok" in line.split()], "no green beside the red"
     never = status_page(answer(publishing="dns: x", taken=None), NOW)
-    assert "last said    nothing: EventBridge has taken no report of this agent so far" in never
+    assert "last sent    nothing: EventBridge has taken no report of this agent so far" in never
 
 
 def test_an_instance_that_the_control_plane_does_not_have_is_told_first() -> None:
     lasts = {"unregistered": 600.0, "publishing": 3.0}
     page = status_page(answer(lasts_seconds=lasts, publishing="timeout: x"), NOW)
     first = page.splitlines()[1]
-    assert first.startswith("trouble      the control plane does not have this instance")
+    assert first.startswith("problems     the control plane does not have this instance")
     assert first.endswith("tag eip-arbiter:cluster (for 10 min)")
     assert "does not have" not in status_page(answer(lasts_seconds={"unregistered": 2.0}), NOW)
 
@@ -113,18 +113,18 @@ def test_each_trouble_has_its_sentence_the_worst_first() -> None:
         "this node is standby in Pacemaker (for 7 s): it takes nothing over",
         "eip has failed on this node (for 8 s)",
         "this node is unhealthy: unit web.service",
-        "lost sight of n2",
+        "this node cannot reach n2",
         (
             "the address of eip cannot come here: this instance has no private address number 1,"
             " says EC2"
         ),
         "a move to this node would throw off 198.51.100.7, an Elastic IP of its own",
         "the metadata service does not answer: connect: y",
-        "a refused start of eip is to be forgotten",
+        "a refused start of eip will be cleaned up",
         (
             "the control plane had report 9.1 of this node, ahead of the agent's own; it goes on"
             " above that"
         ),
     ]
     wrong["report"]["pacemaker"]["state"] = "online"
-    assert "this node's side is without quorum (for 3 min)" in troubles(wrong)
+    assert "this node's side has no quorum (for 3 min)" in troubles(wrong)

@@ -10,6 +10,9 @@ from contextlib import suppress
 import pytest
 from agent.fakes import FakeNode, wait_until
 from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.doctor.endpoints import try_endpoints
+from eip_agent.doctor.finding import Finding
+from eip_agent.settings import Settings
 
 
 class Proxy:
@@ -83,3 +86,27 @@ def test_a_proxy_that_refuses_is_told_by_its_own_words(
         Channel(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
     assert refused.value.kind == "connect"
     assert answer.split(b"\r")[0].decode() in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("answer", "todo"),
+    [
+        ("407 Proxy Authentication Required", "let the proxy pass this node without a password"),
+        ("403 Forbidden", "let the proxy allow CONNECT"),
+        ("502 Bad Gateway", "let the proxy allow CONNECT"),
+        ("503 Service Unavailable", "let the proxy allow CONNECT"),
+        ("", "correct `proxy`, or start the proxy"),
+    ],
+)
+def test_the_doctor_blames_the_proxy_and_neither_aws_nor_the_route(
+    proxy: Proxy, answer: str, todo: str
+) -> None:
+    proxy.answer = f"HTTP/1.1 {answer}\r\n\r\n".encode()
+    url = proxy.url if answer else "http://127.0.0.1:1"
+    found: list[Finding] = []
+    assert not try_endpoints(found, Settings(region="eu-central-1", proxy=url))
+    assert {each.check for each in found} == {"EventBridge endpoint", "DynamoDB endpoint"}
+    for each in found:
+        assert "through the proxy" in each.found
+        assert answer in each.found
+        assert each.todo.startswith(todo)

@@ -40,8 +40,8 @@ def test_a_start_is_granted_by_a_later_status_that_has_seen_the_claim() -> None:
         ({"words": {"eip": Word("starting", 90.0, claim=(2, 0))}}, "did not answer"),
         ({"publish_trouble": "dns: x"}, "granted"),
         ({"status": status(ME, phase="moving")}, "EC2 has yet to move"),
-        ({"status": status(None)}, "nobody holds"),
-        ({"status": status(PEER)}, "n2 holds 203.0.113.7 by term 3"),
+        ({"status": status(None)}, "is on no node"),
+        ({"status": status(PEER)}, "203.0.113.7 is on n2"),
     ],
 )
 def test_a_start_waits_on_anything_less(changes: dict[str, Any], says: str) -> None:
@@ -121,9 +121,9 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
         (Answer("split", 1, 9), "refused", "split-brain"),
         (Answer("tag", 1, 9), "refused", "nofailover"),
         (Answer("paused", 2, 0), "refused", "paused"),
-        (Answer("asked", 1, 9), "waiting", "time to answer"),
-        pytest.param(Answer("split", 1, 8), "waiting", "n2 holds", id="to an earlier start"),
-        pytest.param(Answer("early", 1, 9), "waiting", "n2 holds", id="without the grant"),
+        (Answer("asked", 1, 9), "waiting", "some seconds to report"),
+        pytest.param(Answer("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
+        pytest.param(Answer("early", 1, 9), "waiting", "is on n2", id="without the grant"),
         (Answer("of a later version", 1, 9), "waiting", "newer than this agent"),
     ],
 )

@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,8 @@ from agent.doctor.doctor_samples import SAMPLES
 from agent.fakes import PEER, FakeNode
 from eip_agent.doctor.command import page
 from eip_agent.doctor.finding import exit_status, failure, note, ok, warning
+from eip_arbiter.looks import Episode, Seen
+from eip_arbiter.problem import Problem
 from needs import needed
 
 pytestmark = pytest.mark.long
@@ -35,7 +38,7 @@ def test_the_page_says_what_to_do_and_lets_nothing_reach_the_terminal() -> None:
     )
     coloured = page([ok("a", "fine")], colours=True)
     assert coloured.startswith("\x1b[32mok     \x1b[0m  a  fine\n")
-    assert "a failover would work" in coloured
+    assert "this node is set up for a failover" in coloured
 
 
 def examined(node: FakeNode, *options: str, **more: object) -> subprocess.CompletedProcess[str]:
@@ -102,6 +105,29 @@ def test_the_doctor_with_an_agent_that_runs(node: FakeNode) -> None:
     assert done.returncode == (2 if json.loads(done.stdout)["verdict"] == "warning" else 0)
     for check in ("Clock", "Table", "Control plane", "Address", "Way to AWS", "Publishing"):
         assert check in found, check
+
+
+def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) -> None:
+    """Without what is over, and without what only follows from another problem."""
+    command = "eip-arbiter failover web --force"
+    down = Problem("web", "eip", "down", "down", "DOWN: web.", "n2 is\x1b[2J off.", command=command)
+    episodes = {
+        "now": Episode(down),
+        "over": Episode(Problem("web", "", "paused", "note", "It is paused."), gone_ms=1),
+        "follows": Episode(Problem("web", PEER, "node", "at risk", "n2 is off.", cause=down.key)),
+    }
+    node.region.found = json.dumps(asdict(Seen(episodes=episodes)))
+    first, second, third, *_ = (
+        " ".join(line.split()) for line in examined(node).stdout.split("\n")
+    )
+    assert (first, second) == ("note Cluster DOWN: web. n2 is?[2J off.", f"-> {command}")
+    assert third.startswith("ok Settings")
+
+
+def test_a_list_of_problems_that_cannot_be_read_breaks_no_failover(node: FakeNode) -> None:
+    node.region.found = '{"episodes": {"key": 1}}'
+    found = levels(examined(node, "--json"))
+    assert (found["Cluster"], found["Table"], found["Address"]) == ("note", "ok", "ok")
 
 
 def test_the_doctor_without_an_agent_says_so_on_a_page(node: FakeNode) -> None:

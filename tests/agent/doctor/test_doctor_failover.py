@@ -170,3 +170,13 @@ def test_what_pacemaker_is_told_to_leave_alone(
     assert found
     assert found[0].level == "failure"
     assert todo in found[0].todo
+
+
+def test_of_a_cluster_that_is_too_large_it_says_what_was_not_looked_at(doctored: Doctored) -> None:
+    members = "".join(dummy(f"d{number}") for number in range(400))
+    text = whole(f"<group id='web'>{ours()}{members}</group>")
+    said = lines(doctored.finds(text))
+    why = "the cluster is too large to ask Pacemaker's scheduler: 401 resources bear on each other"
+    assert f"nobody knows whether n2 could take eip over: {why}, 150 may -> prove it" in said
+    assert f"warning: Resource eip: not all of it could be checked: {why}" in said
+    assert "as root" not in "".join(line for line in said.splitlines() if why in line)

@@ -51,7 +51,7 @@ COMMON = {
     "HTTP 200": "something else than AWS",
     "HTTP 302": "something else than AWS",
     "HTTP 403": "something else than AWS",
-    "HTTP 407": "asks for a password",
+    "HTTP 407": "without a password",
     "HTTP 503": "AWS Health",
 }
 """Of every AWS service: its API reference's common errors, and answers that are not AWS's."""

@@ -65,8 +65,8 @@ def test_a_part_that_acls_hide_is_found_though_all_sections_are_shown(doctored: 
         (
             ROLE,
             WRITES + DENY.format("//nvpair[@name='multiple-active']"),
-            "ok",
-            "hide nvpair from the user eip-agent, which changes no answer",
+            "failure",
+            "hide nvpair from the user eip-agent, so the agent may misjudge a failover",
         ),
         (ROLE, WRITES + DENY.format("//rsc_location"), "failure", "hide rsc_location"),
         (ROLE, WRITES + DENY.format("//constraints"), "failure", "hide constraints"),

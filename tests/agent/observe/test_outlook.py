@@ -11,7 +11,7 @@ import pytest
 from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
 from eip_agent.calls.commands import Ended, NoAnswerError
-from eip_agent.observe.cib import Cib
+from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.outlook import Outlook
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
@@ -202,3 +202,10 @@ def test_bad_health_is_tolerated_where_the_scheduler_would_run_the_service_all_t
     assert asked.board.sight().tolerated == (), "what it said while all was green is no yes"
     asked.for_seconds(10)
     assert asked.board.sight().tolerated == (red if could_run else ())
+
+
+def test_a_cluster_that_is_too_large_is_not_asked_about_at_each_look(asked: Asked) -> None:
+    asked.refuses = f"{TOO_LARGE}: 400 resources"
+    asked.for_seconds(10)
+    assert len(asked.for_seconds(125)) == 2
+    assert asked.board.sight().chances["eip"].why_not == asked.refuses

@@ -272,3 +272,10 @@ def test_an_unknown_view_says_why(text: str, reason: str) -> None:
     view = parse_crm_mon(text, "n1", ["eip"])
     assert view.state == "unknown"
     assert reason in view.unreadable
+
+
+def test_a_dead_cib_daemon_is_told_in_the_tools_own_words_and_not_as_acls() -> None:
+    """`crm_mon` ends with status 0 then, and shows no node."""
+    view = parse_crm_mon((SAMPLES / "no_cib_daemon.xml").read_text(), "n1", ["eip"])
+    why = "crm_mon says 'Could not connect to the CIB: Transport endpoint is not connected'"
+    assert (view.state, view.unreadable) == ("unknown", why)

@@ -67,7 +67,7 @@ def _answered(answer: Mapping[str, Any]) -> list[str]:
     age = answer["status_age_seconds"]
     lines = ["state read   " + ("never" if age is None else f"{age} s ago")]
     for name, raw in answer["addresses"].items():
-        holder = answer["node_names"].get(raw["holder"], raw["holder"]) or "nobody"
+        holder = answer["node_names"].get(raw["holder"], raw["holder"]) or "no node"
         where = "on" if raw["phase"] == SETTLED else "moving to"
         lines.append(f"{_INDENT}{name}: {raw['public_ip']} is {where} {holder}")
     return lines

@@ -46,7 +46,7 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
         yield failure("Address", text, todo)
     for resource, address in status.addresses.items():
         ip, is_overlay = address.public_ip, not address.shown_ip
-        holder = status.node_names.get(address.holder or "", address.holder) or "nobody"
+        holder = status.node_names.get(address.holder or "", address.holder) or "no node"
         text = f"{ip} ({resource}) is on {holder}"
         if resource in settings.resources and (lacks := status.lacks_place(here, resource)):
             text += f"; it cannot come to this instance, which {lacks}, says EC2"
@@ -68,7 +68,7 @@ def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Findin
         is_on = re.compile(rf"^{switch}=['\"]?yes", re.MULTILINE)
         for path in sorted(Path(etc).glob(files)):
             if os.access(path, os.R_OK) and is_on.search(path.read_text(errors="replace")):
-                todo = f"sed -i s/^{switch}=.*/{switch}=no/ {path}"
+                todo = f"sed -i 's/^{switch}=.*/{switch}=no/' {path}"
                 yield warning(check, f"{name} {does}", todo)
     for name, timer in _BY_TIMER.items():
         if ended([*shlex.split(systemctl), "is-active", timer], COMMAND_SECONDS).status == 0:
@@ -88,8 +88,7 @@ def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding
         return failure(check, text, todo)
     if is_local and not is_holder:
         todo = "look for a second copy of the service (crm_mon -1), or remove it: ip address"
-        return warning(
-            check, f"{ip} is on an interface here, but {holder} is the active node", todo
-        )
+        text = f"{ip} is on an interface here, but {holder} is the active node"
+        return warning(check, text, todo)
     text = "on an interface here" if is_holder else "not on an interface of this standby"
     return ok(check, f"{ip} is {text}")

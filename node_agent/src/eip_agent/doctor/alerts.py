@@ -29,8 +29,7 @@ def judge_alerts(alerts: ET.Element | None, socket: str) -> Finding:
     if not found:
         text = "no alert tells the agent of changes: it sees them seconds later, when it looks"
         return warning(_CHECK, text, f"pcs alert create id=eip-agent path={ALERT_AGENT}")
-    good = [finding for finding in found if finding.level != "warning"]
-    return next(iter(good), found[0])
+    return min(found, key=lambda finding: finding.level == "warning")
 
 
 def _judge(alert: ET.Element, socket: str) -> Finding:

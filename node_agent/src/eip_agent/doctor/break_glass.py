@@ -57,7 +57,10 @@ def break_glass(settings: Settings, as_json: bool) -> str:
     """The page; raises `NoAnswerError` where this node knows nothing that it can print."""
     path = path_of(settings.state_dir)
     known = read_last_known(path, settings.cluster_id)
-    interfaces = _interfaces(settings)
+    try:
+        interfaces = MetadataService(settings.metadata_endpoint).interfaces()
+    except ExchangeError:
+        interfaces = None
     is_here = known is not None and _has_only_ids(known) and _leads_here(known, interfaces)
     if known is None or is_here is False:
         why = f"{path} is missing, damaged, or not this instance's"
@@ -97,13 +100,6 @@ def _has_only_ids(known: LastKnown) -> bool:
     return fits and all(a.private_ip_index >= NO_PRIVATE_IP for a in addresses)
 
 
-def _interfaces(settings: Settings) -> tuple[Interface, ...] | None:
-    try:
-        return MetadataService(settings.metadata_endpoint).interfaces()
-    except ExchangeError:
-        return None
-
-
 def _leads_here(known: LastKnown, interfaces: tuple[Interface, ...] | None) -> bool | None:
     """Whether the file's interface is this instance's; None without the metadata service."""
     kept = known.status.interface_ids.get(known.instance_id)
@@ -140,7 +136,7 @@ def advise(
     address = status.addresses.get(resource)
     if address is None:
         return Advice(resource, "", f"no address of {resource} was known", "")
-    holder = status.node_names.get(address.holder or "", address.holder or "nobody")
+    holder = status.node_names.get(address.holder or "", address.holder or "no node")
     told = f"it was on {holder}"
     if address.public_ip in ips and view.roles.get(resource) == "started":
         done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"

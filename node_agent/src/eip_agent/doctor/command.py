@@ -25,6 +25,7 @@ from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings, SettingsError, load_settings
 
 _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
+_SET_UP = "this node is set up for a failover"
 
 
 def doctor(config: str, fixed: Credentials | None, *, as_json: bool) -> int:
@@ -32,8 +33,8 @@ def doctor(config: str, fixed: Credentials | None, *, as_json: bool) -> int:
     findings = examine(config, fixed)
     if as_json:
         plain = [dataclasses.asdict(finding) for finding in findings]
-        sys.stdout.write(json.dumps({"verdict": worst(findings), "findings": plain}, indent=2))
-        sys.stdout.write("\n")
+        text = json.dumps({"verdict": worst(findings), "findings": plain}, indent=2)
+        sys.stdout.write(f"{text}\n")
     else:
         colours = sys.stdout.isatty() and "NO_COLOR" not in os.environ
         sys.stdout.write(page(findings, colours=colours))
@@ -120,8 +121,6 @@ def page(findings: list[Finding], *, colours: bool) -> str:
             lines.append(f"{'':7}  {'':{width}}  -> {printable(finding.todo)}")
     verdicts = {
         "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
-        "warning": "this node is set up for a failover, but see the warnings",
+        "warning": f"{_SET_UP}, but see the warnings",
     }
-    return "\n".join(
-        [*lines, "", verdicts.get(worst(findings), "this node is set up for a failover"), ""]
-    )
+    return "\n".join([*lines, "", verdicts.get(worst(findings), _SET_UP), ""])

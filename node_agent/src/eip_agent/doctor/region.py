@@ -61,8 +61,7 @@ def examine(
     reached = try_endpoints(findings, settings)
     if not reached:
         return findings
-    dates = [channel.server_date for channel in reached.values()]
-    findings.append(judge_clock(dates[0], time.time()))
+    findings.append(judge_clock(next(iter(reached.values())).server_date, time.time()))
     status = _read_table(findings, settings, keyring)
     findings.append(try_second_way(settings, keyring, answer))
     peers = {name: channel.peer for name, channel in reached.items()}
@@ -180,15 +179,17 @@ def _read_table(
     exchange = Exchange(settings, keyring, Clock())
     try:
         status = exchange.get_status(consistent=True)
-        # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
-        findings[:0] = (
-            note("Cluster", f"{each['sentence']} {each['why']}".rstrip(), each["command"])
-            for each in exchange.get_problems()
-        )
     except ExchangeError as error:
         findings.append(failure("Table", str(error), remedy(str(error), DYNAMODB)))
         return None
     findings.append(ok("Table", f"{settings.table} can be read"))
+    try:
+        # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
+        for each in exchange.get_problems():
+            text = f"{each['sentence']} {each['why']}".rstrip()
+            findings.append(note("Cluster", text, each["command"]))
+    except ExchangeError as error:  # no failover needs the list
+        findings.append(note("Cluster", str(error), f"eip-arbiter status {settings.cluster_id}"))
     if status is None:
         text = f"no cluster {settings.cluster_id} is known; it becomes known with its first report"
         todo = f"start the agents; tag the address and the instances with {CLUSTER_TAG}"

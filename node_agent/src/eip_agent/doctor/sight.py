@@ -83,12 +83,8 @@ def judge_names(view: PacemakerView, trouble: str, settings_name: str) -> Iterat
 
 def _writable(marked: ET.Element, path: str) -> bool:
     """Whether an element may be written: by its own mark, or else by the nearest one around it."""
-    mark, element = "", marked
-    for part in ("", *path.split("/")):
-        found = [e for e in element if e.tag.rpartition("}")[2] == part] if part else [marked]
-        if not found:
-            return mark == "writable"
-        element = found[0]
-        if element.tag.startswith(f"{{{_NAMESPACE}"):
-            mark = element.tag[len(_NAMESPACE) + 1 :].partition("}")[0]
-    return mark == "writable"
+    around = [marked]
+    for part in path.split("/"):
+        around += around[-1].findall(f"{{*}}{part}")
+    marks = [each.tag for each in around if _NAMESPACE in each.tag]
+    return bool(marks) and f"{_NAMESPACE}writable" in marks[-1]

@@ -12,12 +12,10 @@ import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from eip_agent.calls.commands import Ended, NoAnswerError, ask
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
+from eip_agent.observe.roles import base_name
+from eip_agent.settings import Settings
 
 _MOST_TRANSITIONS = 4
 """What has to start first may be promoted, or followed, in a transition of its own."""
@@ -25,8 +23,10 @@ _MOST_TRANSITIONS = 4
 _FEW, _MANY = 50, 150
 """The scheduler's time grows with the square of the resources: 1 s for 100, 23 s for 400."""
 TOO_LARGE = "the cluster is too large to ask Pacemaker's scheduler"
+_PRUNED = ("resources", "constraints", "tags")
+_REFERRING = ("configuration/*/*", "id-ref"), (".//acl_permission", "reference")
 _NAMING = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
-_MATTERS = re.compile(r'class="stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|rsc-pattern')
+_MATTERS = re.compile(r'"stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|<bundle|rsc-pattern')
 """What counts without a constraint: fencing, other nodes, other movers of addresses, patterns."""
 
 _UNSET = (6, 105)
@@ -132,26 +132,24 @@ def _leave_out_unrelated(cib: ET.Element, watched: Iterable[str]) -> None:
     """Removes what nothing ties to the watched resources, unless they compete for capacity."""
     if cib.find("configuration/nodes//utilization") is not None:
         return
-    sections = [cib.find(f"configuration/{name}") for name in ("resources", "constraints", "tags")]
+    sections = [s for s in cib.iterfind("configuration/*") if s.tag in _PRUNED]
     left = {
-        part: (section, {each.get(key, "") for each in part.iter() for key in _NAMING} - {""})
+        part: {each.get(key, "") for each in part.iter() for key in _NAMING} - {""}
         for section in sections
-        for part in (() if section is None else section)
+        for part in section
     }
-    kept = set(watched).union(
-        *(
-            names
-            for part, (_, names) in left.items()
-            if _MATTERS.search(ET.tostring(part, "unicode"))
-        ),
-        (each.get("id-ref", "") for each in cib.iterfind("configuration/*/*[@id-ref]")),
-    )
-    while tied := [part for part, (_, names) in left.items() if names & kept]:
-        kept.update(*(left.pop(part)[1] for part in tied))
-    for part, (section, _) in left.items():
-        section.remove(part)  # type: ignore[union-attr] # it has a part
+    kept = {
+        *watched,
+        *(each.get(key, "") for path, key in _REFERRING for each in cib.findall(path)),
+    }
+    kept.update(*(left[part] for part in left if _MATTERS.search(ET.tostring(part, "unicode"))))
+    while tied := [part for part, names in left.items() if names & kept]:
+        kept.update(*map(left.pop, tied))
+    for section in sections:
+        section[:] = [part for part in section if part not in left]
+    gone = set[str]().union(*left.values())
     for known in cib.iter("lrm_resources"):
-        known[:] = [each for each in known if each.get("id", "").partition(":")[0] in kept]
+        known[:] = [each for each in known if base_name(each) not in gone]
 
 
 def _simulated(path: str) -> ET.Element:

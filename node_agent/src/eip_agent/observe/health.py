@@ -13,14 +13,12 @@ import time
 from collections.abc import Sequence
 from functools import partial
 from syslog import LOG_NOTICE, LOG_WARNING
-from typing import TYPE_CHECKING, Callable, Optional
+from typing import Callable, Optional
 from urllib.parse import urlsplit
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.outcome import Outcome
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 ATTRIBUTE = "#health-eip-agent"
 GREEN, RED = "green", "red"
@@ -148,7 +146,8 @@ def checks(settings: Settings) -> dict[str, Check]:
             _is_active, [*systemctl, "is-active", "--quiet", "--", unit]
         )
     for place in settings.health_tcp:
-        found[f"tcp {place}"] = _tcp(place)
+        host, _, port = place.rpartition(":")
+        found[f"tcp {place}"] = partial(connects, host.strip("[]"), int(port))
     for url in settings.health_http:
         found[url] = _http(url)
     return found
@@ -158,11 +157,6 @@ def _is_active(command: Sequence[str], seconds: float) -> bool | None:
     """What systemd says of a unit; None where it said nothing, or could not be asked."""
     status = ended(command, seconds).status
     return None if status not in (_ACTIVE, *_NOT_ACTIVE) else status == _ACTIVE
-
-
-def _tcp(place: str) -> Check:
-    host, _, port = place.rpartition(":")
-    return lambda seconds: connects(host.strip("[]"), int(port), seconds)
 
 
 def _http(url: str) -> Check:

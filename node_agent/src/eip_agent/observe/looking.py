@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.pacemaker import NO_XML, own_nodes, parse_crm_mon
-
-if TYPE_CHECKING:
-    from eip_agent.calls.commands import Ended
-    from eip_agent.remember.sight import PacemakerView
-    from eip_agent.settings import Settings
+from eip_agent.remember.sight import PacemakerView
+from eip_agent.settings import Settings
 
 
 class Looking:
@@ -41,7 +38,10 @@ class Looking:
         if seen.node_name and seen.node_name != node_name:
             name = seen.node_name
             self._say("Pacemaker gives this node another name", name=name, instead_of=node_name)
-        return _explained(seen, done), done.output
+        if seen.state == "unknown" and done.status != 0:
+            reason = "" if seen.unreadable == NO_XML else seen.unreadable
+            seen = dataclasses.replace(seen, unreadable=done.trouble(reason))
+        return seen, done.output
 
     def _ask_name(self) -> str:
         done = ended([*shlex.split(self._settings.crm_node), "--name"], COMMAND_SECONDS)
@@ -52,11 +52,3 @@ class Looking:
         else:
             self.naming.failed("unreadable", done.trouble())
         return name
-
-
-def _explained(seen: PacemakerView, done: Ended) -> PacemakerView:
-    """A view that could not be read, with what the command that failed said of it."""
-    if seen.state != "unknown" or done.status == 0:
-        return seen
-    reason = "" if seen.unreadable == NO_XML else seen.unreadable
-    return dataclasses.replace(seen, unreadable=done.trouble(reason))

@@ -1,6 +1,7 @@
 """The instance metadata service, version 2: who this instance is, its addresses, its credentials.
 
 The session token is kept and renewed; every question is answered within a second or given up.
+Each raises `ExchangeError` if the service does not answer, or with something else.
 """
 
 from __future__ import annotations
@@ -64,11 +65,7 @@ class MetadataService:
         return self._channel.server_date
 
     def identity(self) -> Identity:
-        """Who this instance is.
-
-        Raises:
-            ExchangeError: the service does not answer, or with something else.
-        """
+        """Who this instance is."""
         try:
             document = read_object(self._get("dynamic/instance-identity/document"))
             region = _word(document, "region")
@@ -88,22 +85,14 @@ class MetadataService:
         return identity
 
     def public_ips(self) -> tuple[str, ...]:
-        """The public addresses bound to this instance's interfaces, sorted.
-
-        Raises:
-            ExchangeError: the service does not answer: nothing is known then.
-        """
+        """The public addresses bound to this instance's interfaces, sorted."""
         found: set[str] = set()
         for mac in self._get(_MACS).split():
             found.update(self._get(f"{_MACS}{mac.rstrip('/')}/public-ipv4s", missing="").split())
         return tuple(sorted(ip for ip in found if IPV4.match(ip)))
 
     def interfaces(self) -> tuple[Interface, ...]:
-        """All network interfaces of this instance.
-
-        Raises:
-            ExchangeError: the service does not answer.
-        """
+        """All network interfaces of this instance."""
         found = []
         for mac in self._get(_MACS).split():
             at = f"{_MACS}{mac.rstrip('/')}"
@@ -118,22 +107,14 @@ class MetadataService:
         return tuple(found)
 
     def tag(self, key: str) -> str | None:
-        """An instance tag's value, empty when it is not set; None when tags are not shown here.
-
-        Raises:
-            ExchangeError: the service does not answer.
-        """
+        """An instance tag's value, empty when it is not set; None when tags are not shown."""
         keys = self._get(_TAGS, missing="").split()
         if not keys:
             return None
         return self._get(f"{_TAGS}{key}", missing="") if key in keys else ""
 
     def credentials(self) -> Credentials:
-        """Keys of the instance's role.
-
-        Raises:
-            ExchangeError: the service does not answer, or the instance has no role.
-        """
+        """Keys of the instance's role; it is an error that it has none."""
         role = self._get(_ROLES, missing="").strip()
         if not role:
             raise ExchangeError("credentials", "this instance has no IAM role")

@@ -19,22 +19,19 @@ import shutil
 import time
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_contract.fields import NAME
 
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError, ended
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
-from eip_agent.observe.cib import Cib
+from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.quorum import votes
 from eip_agent.observe.scheduler import answers, unanswered
-from eip_agent.remember.sight import NEVER
-
-if TYPE_CHECKING:
-    from eip_agent.remember.board import Board
-    from eip_agent.remember.sight import Sight
-    from eip_agent.settings import Settings
+from eip_agent.remember.board import Board
+from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.settings import Settings
 
 _LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 3.0
 _CALM_SECONDS = 10.0
@@ -113,7 +110,7 @@ class Outlook:
     def _is_due(self, now: float) -> bool:
         reasons = [self._changed_at, self._changed_at + _AGAIN_SECONDS]
         reasons.append(self._asked_at + self._at_least_every)
-        if self._asking.trouble:
+        if self._asking.trouble and TOO_LARGE not in self._asking.trouble:
             reasons.append(self._not_before)
         due = any(self._asked_at < at <= now for at in reasons)
         return due and now >= self._not_before

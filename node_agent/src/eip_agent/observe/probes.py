@@ -12,17 +12,15 @@ import shlex
 import time
 import xml.etree.ElementTree as ET
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.observe.roles import base_name, ways_of
+from eip_agent.remember.sight import PacemakerView, Sight
+from eip_agent.settings import Settings
 
-if TYPE_CHECKING:
-    from eip_agent.remember.sight import PacemakerView, Sight
-    from eip_agent.settings import Settings
-
-    Look = Callable[[], tuple[PacemakerView, str]]
+Look = Callable[[], tuple[PacemakerView, str]]
 
 UNPROBED_SECONDS = 300.0
 """Some clusters probe nothing (`enable-startup-probes`): there Pacemaker is believed in the end."""

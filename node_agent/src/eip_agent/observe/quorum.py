@@ -8,15 +8,13 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.outcome import Outcome
 from eip_agent.observe.pacemaker import parse_quorum_mode
 from eip_agent.remember.sight import NEVER, PacemakerView
-
-if TYPE_CHECKING:
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 _AGAIN_SECONDS = 300.0
 

@@ -22,17 +22,17 @@ UNDER_WAY = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
 _RC_PENDING = 193
 """The `rc` that Pacemaker shows for an operation which is under way."""
 
-_CURRENT_ROLES = {"Master": "Promoted", "Slave": "Unpromoted"}
 _STATES = {
     "Started": "started",
     "Promoted": "started",
+    "Master": "started",
     "Stopping": "started",  # it runs until it has stopped
     "Demoting": "started",
     "Starting": "starting",
     "Promoting": "starting",
 }
 
-_REMOTE = "ocf:pacemaker:remote"
+REMOTE = "ocf:pacemaker:remote"
 
 _BEST_FIRST = ("started", "starting", "leading", "incomplete", "failed", "stopped")
 
@@ -86,8 +86,7 @@ def unpromoted(root: ET.Element) -> frozenset[tuple[str, str]]:
 
 def is_unpromoted(instance: ET.Element) -> bool:
     """Whether it is a copy that runs, and is not promoted."""
-    role = instance.get("role", "")
-    return _CURRENT_ROLES.get(role, role) == "Unpromoted"
+    return instance.get("role") in ("Unpromoted", "Slave")
 
 
 def ways_of(root: ET.Element, name: str) -> list[Way]:
@@ -109,7 +108,7 @@ def ways_in(top: ET.Element, name: str) -> list[Way]:
         hosts = {
             copy.get("id", ""): place.get("name", "")
             for copy in primitives
-            if copy.get("resource_agent") == _REMOTE
+            if copy.get("resource_agent") == REMOTE
             for place in copy.iterfind("node")
         }
         if copies:
@@ -191,8 +190,7 @@ def _member_state(node: str, way: Way, instances: Iterable[ET.Element], root: ET
         if node in places and len(places) > 1:
             return _state_by_history(node, instance.get("id", ""), root)
         if node in places:
-            role = instance.get("role", "")
-            state = _STATES.get(_CURRENT_ROLES.get(role, role), "stopped")
+            state = _STATES.get(instance.get("role", ""), "stopped")
             if is_true(instance, "failed") and not is_true(instance, "failure_ignored"):
                 return "failed"
             # A pending operation names what is about to be; only a start changes what we report.

@@ -19,13 +19,7 @@ from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.pacemaker import parse_crm_mon
 from eip_agent.observe.quorum import quorate_without
 from eip_agent.observe.roles import family_of, placed_on, runs_on, whole_of
-from eip_agent.observe.simulating import (
-    Case,
-    Simulation,
-    check_whole,
-    failed_starts,
-    remotes,
-)
+from eip_agent.observe.simulating import Case, Simulation, check_whole, failed_starts, remotes
 from eip_agent.observe.ties import tied_to
 from eip_agent.observe.why_not import NO_REASON, failure_of, why_not
 from eip_agent.remember.sight import Chance
@@ -154,10 +148,8 @@ class _Question:
         placed = (runs_on(self._root, name) or placed_on(self._root, name)) & members
         if len(placed) > 1:
             where = " and ".join(sorted(placed))
-            return (
-                frozenset(),
-                f"it is on {where}, and which of them holds the address is not known",
-            )
+            why = f"it is on {where}, and which of them holds the address is not known"
+            return frozenset(), why
         return placed, ""
 
     def _placed(self, name: str, case: Case) -> tuple[str | None, str]:

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.pacemaker import options_of
-from eip_agent.observe.roles import base_name, is_true, runs_on, unpromoted
+from eip_agent.observe.roles import REMOTE, base_name, is_true, runs_on, unpromoted
 
 _SECTIONS = ("crm_config", "nodes", "resources", "constraints")
-_REMOTE, _FENCING = "ocf:pacemaker:remote", "stonith:"
+_FENCING = "stonith:"
 _NOT_FAILED = ("0", "193")
 """How a start ended well, or has not ended."""
 
@@ -139,7 +139,7 @@ def remotes(crm_mon: ET.Element) -> frozenset[str]:
     own = {
         each.get("id", "")
         for each in crm_mon.iterfind("resources/bundle/replica/resource")
-        if each.get("resource_agent") == _REMOTE
+        if each.get("resource_agent") == REMOTE
     }
     nodes = crm_mon.iterfind("nodes/node")
     return frozenset(

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 from syslog import LOG_WARNING
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
-from eip_contract.state_item import SETTLED
+from eip_contract.state_item import SETTLED, ClusterStatus
 
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
+from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER, Sight
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from eip_contract.state_item import ClusterStatus
-
-    from eip_agent.remember.board import Board
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 
 class State:

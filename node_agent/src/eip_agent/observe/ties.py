@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import xml.etree.ElementTree as ET
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 _INFINITY = 1_000_000
 _PROMOTED = ("Promoted", "Master")
@@ -22,26 +23,21 @@ def tied_to(names: Collection[str], stack: ET.Element) -> frozenset[str]:
         stack: what `crm_resource --stack --output-as=xml` prints of one of them.
     """
     colocations = list(stack.iterfind("constraints/rsc_colocation"))
+    musts = [each for each in colocations if score(each.get("score", "")) >= _INFINITY]
     found, before = set(names), 0
     while len(found) > before:
         before = len(found)
-        found |= {each.get("rsc", "") for each in colocations if _must_follow(each, found)}
+        found |= {each.get("rsc", "") for each in musts if each.get("with-rsc", "") in found}
     followed = (
         each.get("with-rsc", "")
         for each in colocations
         if each.get("rsc", "") in names
-        and _score(each) > 0
+        and score(each.get("score", "")) > 0
         and each.get("with-rsc-role") in _PROMOTED
     )
     return frozenset(found.union(followed).difference(names))
 
 
-def _must_follow(colocation: ET.Element, found: Iterable[str]) -> bool:
-    return _score(colocation) >= _INFINITY and colocation.get("with-rsc", "") in found
-
-
-def _score(colocation: ET.Element) -> int:
-    text = colocation.get("score", "0").lstrip("+")
-    if text.lstrip("-") == "INFINITY":
-        return -_INFINITY if text.startswith("-") else _INFINITY
-    return int(text) if text.lstrip("-").isdigit() else 0
+def score(text: str) -> float:
+    """One of Pacemaker's scores or counts as a number; 0 for anything else."""
+    return min(float(text), _INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0

@@ -7,29 +7,26 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from typing import TYPE_CHECKING, Any, Callable
+from collections.abc import Mapping
+from typing import Any, Callable
 
 from eip_contract.report import MAX_NODES
 
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.unheard import sighting
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers, resource_state
 from eip_agent.observe.controller import Controller
 from eip_agent.observe.corosync import CommandLinks, LibraryLinks, NoReadingError
 from eip_agent.observe.looking import Looking
+from eip_agent.observe.metadata import Keyring, MetadataService
 from eip_agent.observe.probes import Probes
 from eip_agent.observe.quorum import QuorumMode
 from eip_agent.observe.state import State
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER, PacemakerView, Sight, Word
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from eip_agent.calls.exchange import Exchange
-    from eip_agent.observe.metadata import Keyring, MetadataService
-    from eip_agent.settings import Settings
+from eip_agent.settings import Settings
 
 _STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
 _STATUS_STARTING_SECONDS, _FRESH_GRANT_SECONDS = 0.1, 30.0

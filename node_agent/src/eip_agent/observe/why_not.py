@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 from eip_agent.observe.pacemaker import options_of
 from eip_agent.observe.roles import base_name, is_unpromoted, top_of
+from eip_agent.observe.ties import score
 
-_INFINITY = 1_000_000
 _PARTS = ("resource", "group", "clone", "bundle")
 NO_REASON = "the scheduler leaves it stopped: see `pcs status`"
 
@@ -64,7 +64,7 @@ def _of_the_resource(root: ET.Element, top: ET.Element, node: str) -> Iterator[s
     names = set(map(base_name, parts))
     for failed in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
         count, threshold = failed.get("fail-count", "0"), failed.get("migration-threshold", "")
-        if base_name(failed) in names and _number(count) >= _number(threshold):
+        if base_name(failed) in names and score(count) >= score(threshold or "INFINITY"):
             yield f"{base_name(failed)} has failed (fail count {count})"
     for ban in root.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
@@ -76,7 +76,3 @@ def _of_its_copies(top: ET.Element, node: str) -> Iterator[str]:
     for copy in top.iter("resource"):
         if is_unpromoted(copy) and copy.find(f"node[@name='{node}']") is not None:
             yield f"{base_name(copy)} would not be promoted"
-
-
-def _number(text: str) -> int:
-    return int(text) if text.isdigit() else _INFINITY

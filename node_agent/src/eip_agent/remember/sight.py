@@ -191,7 +191,7 @@ class Sight:
 
     def sentence(self, address: AddressStatus, answer: Answer) -> str:
         """An answer in words."""
-        holder = self.holder_name(address) or "nobody"
+        holder = self.holder_name(address) or "no node"
         return answer.sentence(address.public_ip, holder)
 
     def holder_name(self, address: AddressStatus) -> str:
