@@ -12,8 +12,8 @@ from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
 from eip_agent.settings import Settings, load_settings
 from eip_arbiter.arbitrate.moving import TOLD_MS
 from eip_arbiter.decision.policy import Policy
+from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_arbiter.watch.drifting import DESCRIBED_LATE_MS
 
 from acceptance import judge, product, rows
 from acceptance.judge import Outage, outage

@@ -10,8 +10,8 @@ from contextlib import suppress
 import pytest
 from agent.fakes import FakeNode, wait_until
 from eip_agent.calls.channel import Channel, ExchangeError
-from eip_agent.doctor.endpoints import try_endpoints
 from eip_agent.doctor.finding import Finding
+from eip_agent.doctor.region import try_endpoints
 from eip_agent.settings import Settings
 
 

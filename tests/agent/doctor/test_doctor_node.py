@@ -17,8 +17,8 @@ from agent.fakes import ME, PEER, PUBLIC_IP, FakeNode
 from eip_agent import __version__
 from eip_agent.calls import ways
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.doctor import endpoints, local, region
-from eip_agent.doctor.endpoints import try_second_way
+from eip_agent.doctor import local, region
+from eip_agent.doctor.region import try_second_way
 from eip_agent.doctor.way import Facts, judge_way
 from eip_agent.observe.metadata import Identity, Interface, MetadataService
 from eip_agent.settings import Settings
@@ -316,7 +316,7 @@ def test_without_a_region_in_the_settings_the_instances_own_is_asked(
 
     identity = Identity(ME, "eu-west-3", "eu-west-3a", "123456789012", "aws")
     monkeypatch.setattr(MetadataService, "identity", lambda _self: identity)
-    monkeypatch.setattr(endpoints, "Channel", Unreachable)
+    monkeypatch.setattr(region, "Channel", Unreachable)
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: False)
     region.examine(dataclasses.replace(SETTINGS, region=written), None, None)
     assert {f"https://{name}.{asked}.amazonaws.com" for name in ("events", "dynamodb")} == {*tried}

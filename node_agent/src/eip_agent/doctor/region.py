@@ -20,19 +20,21 @@ from urllib.parse import urlsplit
 
 from eip_contract.state_item import ClusterStatus
 
-from eip_agent.calls.aws import Clock, Credentials
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.aws import Clock, Credentials, Endpoint, Keys
+from eip_agent.calls.channel import Channel, ExchangeError
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.exchange import Exchange
-from eip_agent.calls.ways import source_towards
+from eip_agent.calls.ways import Ways, source_towards
 from eip_agent.doctor.addresses import CLUSTER_TAG, judge_addresses
-from eip_agent.doctor.endpoints import SERVICES, try_endpoints, try_second_way
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import CLOCK, DYNAMODB, METADATA, remedy
 from eip_agent.doctor.way import Facts, independent_of, judge_way
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.settings import Settings
 
+SERVICES = {"events": "EventBridge", "dynamodb": "DynamoDB"}
+_OVERTAKEN = "stale"
+"""The function's reason for refusing a report after which the agent has sent another."""
 _SENT_MEANWHILE = 1000
 """So many reports an agent cannot send while the doctor works."""
 
@@ -79,6 +81,51 @@ def examine(
     with contextlib.suppress(ExchangeError):  # said already
         findings.append(judge_way(dataclasses.replace(facts, interfaces=service.interfaces())))
     return findings
+
+
+def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Channel]:
+    """Tries both services by all their ways; the channel of the first that answers for each."""
+    reached: dict[str, Channel] = {}
+    for service, name in SERVICES.items():
+        failed: list[tuple[str, str]] = []
+        for way in Ways(service, settings).order():
+            seconds = settings.connect_seconds, settings.read_seconds
+            channel = Channel(way.url, *seconds, way.family, way.proxy)
+            began = time.monotonic()
+            try:
+                channel.request("GET", "/", None, {})
+            except ExchangeError as error:
+                failed.append((str(error), remedy(str(error), service)))
+                continue
+            milliseconds = (time.monotonic() - began) * 1000
+            text = f"{channel.host} answers in {milliseconds:.0f} ms"
+            findings.append(ok(f"{name} endpoint", text))
+            reached[service] = channel
+            break
+        judge = warning if service in reached else failure
+        findings += [judge(f"{name} endpoint", text, todo) for text, todo in failed]
+    return reached
+
+
+def try_second_way(settings: Settings, keyring: Keys, answer: Mapping[str, Any] | None) -> Finding:
+    """Sends the agent's last report once more: it changes nothing, and the state comes back."""
+    check, report = "Function URL", (answer or {}).get("report")
+    if not settings.function_url:
+        text = "there is none: while EventBridge does not deliver, no failover works"
+        return note(check, text, "set `function_url` to the stack's output FunctionUrl")
+    if not report:
+        return note(check, "it is tried with the agent's last report, and there is none")
+    taken = ok(check, "the function's URL takes reports and answers with the state")
+    try:
+        Endpoint("lambda", "", settings, keyring, Clock()).call("", report)
+    except ExchangeError as error:
+        if str(error).startswith(_OVERTAKEN):
+            return taken
+        text = f"the function's URL does not take reports: {error}"
+        todo = "compare `function_url` with the stack's output FunctionUrl; the way there is the"
+        todo += " internet's, and the role needs the stack's node policy"
+        return warning(check, text, todo)
+    return taken
 
 
 def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:

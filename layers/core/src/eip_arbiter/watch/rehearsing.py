@@ -18,7 +18,7 @@ from eip_arbiter.decision.snapshot import Address, Node
 from eip_arbiter.fleet import readiness
 from eip_arbiter.looks import Ec2Word, Preflight
 from eip_arbiter.ports import THROTTLED, MoveFailedError, Surveyed
-from eip_arbiter.watch.drifting import elsewhere
+from eip_arbiter.watch.comparing import elsewhere
 
 PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""

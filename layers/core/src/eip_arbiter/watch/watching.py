@@ -17,8 +17,7 @@ from eip_arbiter.decision.words import lasting
 from eip_arbiter.fleet.clusters import NO_STATE, Cluster, FleetReader, Judge, Read
 from eip_arbiter.looks import Preflight, Seen
 from eip_arbiter.problem import AT_RISK, DOWN
-from eip_arbiter.watch.comparing import Tags, as_tagged, read_tags
-from eip_arbiter.watch.drifting import put_in_place
+from eip_arbiter.watch.comparing import Tags, as_tagged, put_in_place, read_tags
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, without_mended
 from eip_arbiter.watch.telling import told, untold
 
