@@ -36,7 +36,8 @@ class Aws:
 
     def __init__(self, clusters: int) -> None:
         self.names, self.made = [f"c{number}" for number in range(clusters)], Counter[str]()
-        snapshot = builders.snapshot(builders.holding(), builders.standing_by())
+        holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
+        snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
         plain = {**shape.from_snapshot(snapshot), shape.ALARMS: {}, shape.EVIDENCE: {}}
@@ -64,7 +65,7 @@ class Aws:
         return {}
 
     def put_item(self, **_request: Any) -> Any:
-        """The list of clusters."""
+        """The list of clusters, and the time of this look."""
         self.made["PutItem"] += 1
         return {}
 

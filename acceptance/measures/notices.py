@@ -12,13 +12,16 @@ from acceptance import judge
 from acceptance.rows import Row
 from acceptance.run import CLUSTER, Run
 
+SET_OFF = "set off by the acceptance run"
+
 
 def alarm(run: Run) -> list[Row]:
     """An alarm that is told to go off, and to be calm again."""
     cloudwatch = run.account.client("cloudwatch")
     name = run.stacks.resources(run.names.control)["WatchAlarm"]
-    cloudwatch.set_alarm_state(AlarmName=name, StateValue="ALARM", StateReason="acceptance run")
-    body = _arrived(run, name)
+    cloudwatch.set_alarm_state(AlarmName=name, StateValue="ALARM", StateReason=SET_OFF)
+    # Not by its name: a new alarm sends its first state by itself.
+    body = _arrived(run, SET_OFF)
     measured = "it came" if body else "nothing came"
     return [Row("alarm", measured, judge.good(bool(body)))]
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import warnings
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,7 +20,9 @@ from account.answered import RefusedError, answered
 from account.commands import SimulatedCommands
 
 from acceptance.packaging import ROOT
-from acceptance.run import CLUSTER, Account, Names
+from acceptance.run import CLUSTER, RESOURCE, Account, Names, Run
+from acceptance.waiting import AcceptanceError, Pace
+from acceptance.whole import make
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.stack import Stack, deploy_beside
 from lab.embedded.translate import translate
@@ -78,6 +81,21 @@ class EmbeddedAccount:
     def account(self) -> Account:
         """What the run is given."""
         return Account(self.client, self.names, BLIND)
+
+    def make_well(self, pace: Pace) -> None:
+        """Makes the stacks for tests that measure something else than the first start.
+
+        Where this machine stalls, a start times out, and its node stays banned until a clean-up.
+        """
+        run = Run(self.account(), dataclasses.replace(pace, boot=pace.ready), lambda _: None)
+        try:
+            make(run, PlainPacker(), self._folder)
+        except AcceptanceError as error:
+            if self.cluster is None:
+                raise
+            warnings.warn(f"cleaning up and waiting once more: {error}", stacklevel=2)
+            self.cluster.clean_up(RESOURCE)
+            run.await_well(3 * pace.ready)
 
     def close(self) -> None:
         """Ends the nodes."""

@@ -14,14 +14,13 @@ from typing import Any
 
 import pytest
 from account.answered import RefusedError, answered
-from account.embedded_account import EmbeddedAccount, PlainPacker, embedded_account
+from account.embedded_account import EmbeddedAccount, embedded_account
 
 from acceptance import judge
 from acceptance.measures import notices, rights, routes, watching, ways
 from acceptance.on_node import probe
 from acceptance.run import CLUSTER, CLUSTER_TAG, Account, Run
 from acceptance.waiting import AcceptanceError, Pace
-from acceptance.whole import make
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
@@ -35,7 +34,7 @@ PACE = Pace(
 def account(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAccount]:
     folder = tmp_path_factory.mktemp("blind")
     with embedded_account(folder) as made:
-        make(Run(made.account(), PACE, lambda _: None), PlainPacker(), folder)
+        made.make_well(PACE)
         yield made
 
 
@@ -120,9 +119,11 @@ def test_an_alarm_that_comes_and_one_that_does_not(account: EmbeddedAccount, run
     shown = account.client("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"]
     assert shown[0]["StateValue"] == "ALARM", "it was told to go off"
     topic = run.stacks.outputs(run.names.control)["NoticesTopicArn"]
-    account.client("sns").publish(TopicArn=topic, Message=json.dumps({"AlarmName": name}))
-    (row,) = notices.alarm(run)
-    assert row.verdict == "as expected"
+    for reason, verdict in (("no datapoints", "otherwise"), (notices.SET_OFF, "as expected")):
+        message = json.dumps({"AlarmName": name, "NewStateReason": reason})
+        account.client("sns").publish(TopicArn=topic, Message=message)
+        (row,) = notices.alarm(run)
+        assert row.verdict == verdict
 
 
 class CloudWatch:

@@ -10,12 +10,11 @@ from unittest import mock
 
 import pytest
 from account.answered import answered
-from account.embedded_account import EmbeddedAccount, PlainPacker, embedded_account
+from account.embedded_account import EmbeddedAccount, embedded_account
 
 from acceptance.measures import addresses, ways
 from acceptance.run import Account, Names, Run
 from acceptance.waiting import Pace
-from acceptance.whole import make
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
@@ -30,7 +29,7 @@ NAMES = Names("eip-acceptance", "123456789012", "eu-central-1")
 def account(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAccount]:
     folder = tmp_path_factory.mktemp("otherwise")
     with embedded_account(folder) as made:
-        make(Run(made.account(), PACE, lambda _: None), PlainPacker(), folder)
+        made.make_well(PACE)
         yield made
 
 

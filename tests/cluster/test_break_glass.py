@@ -86,7 +86,8 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
         place.world.nodes[standby].instance_id
     }, "nothing moves back"
     history = aws.invoke("Operate", {"verb": "history", "cluster": "web"}).result
-    assert "it is there already" in history["lines"][0]["sentence"], history
+    last = next(line for line in history["lines"] if line["resource"] == "eip")
+    assert "it is there already" in last["sentence"], history
     time.sleep(MONITOR_SECONDS + 2)
     log = site.agent_log(standby).read_text()
     assert site.running_since(standby) == since, f"its service was disturbed:\n{log}"

@@ -45,7 +45,9 @@ def grant(at: float, term: int, node: str, rule: str = "R070") -> Line:
 
 
 def told(version: int, term: int, node: str, rule: str = "R070") -> dict[str, Any]:
-    sentence = f"{rule}: {node} gets 203.0.113.1 (eip) under term {term}: n1 did not answer for 3 s"
+    sentence = (
+        f"{rule}: {node} gets 203.0.113.1 (eip) under term {term}: n1 stopped reporting (3 s)"
+    )
     at_ms = 1000 * version
     line = {"kind": "grant", "resource": "eip", "term": term, "sentence": sentence}
     return {**line, "version": version, "at_ms": at_ms, "cluster": "lab"}

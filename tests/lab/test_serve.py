@@ -54,7 +54,7 @@ def order(server: WidgetServer) -> dict[str, str]:
 def test_shows_the_widget_and_nothing_else(server: WidgetServer) -> None:
     status, page = ask(server)
     assert status == 200
-    assert "No cluster is known yet" in page
+    assert "A cluster appears within a minute" in page
     assert "SIMULATED" in page
     assert "Break something" not in page, "there is no cluster to break"
     assert ask(server, "/favicon.ico")[0] == 404
@@ -98,7 +98,7 @@ def test_the_fields_of_a_page_go_to_the_function_as_cloudwatch_sends_them(
     asked = urlencode({"forms": '{"shown": "web"}'})
     assert "web cannot be read" in ask(server, f"/?{asked}")[1]
     asked = urlencode({"forms": '{"shown": "web"}', "call": '{"cluster": ""}'})
-    assert "No cluster is known yet" in ask(server, f"/?{asked}")[1]
+    assert "A cluster appears within a minute" in ask(server, f"/?{asked}")[1]
     for nonsense in ("[1]", "{", '"web"'):
         assert ask(server, f"/?{urlencode({'forms': nonsense, 'call': nonsense})}")[0] == 200
 

@@ -41,7 +41,7 @@ def no_reading_is_a_release() -> list[Patch]:
     def gave_up(self: Case) -> str | None:
         report = self.holder.report if self.holder else None
         if report and report.pacemaker_state in ("unknown", "offline"):
-            return f"says that its Pacemaker is {report.pacemaker_state}"
+            return claims.NOT_ONLINE["offline"]
         found: str | None = original(self)
         return found
 

@@ -61,8 +61,8 @@ def gets(who: str, term: int, why: str) -> str:
 HISTORY = (
     line(0, 1, "R050", gets("n1", 1, "nobody held it")),
     line(30, 1, "R072", "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain"),
-    line(40, 1, "R999", "the challenge of n1 is over; n1 keeps 203.0.113.10 (eip)"),
-    line(60, 2, "R070", gets("n2", 2, "n1 did not answer for 3.1 s")),
+    line(40, 1, "R999", "the split-brain is over; n1 keeps 203.0.113.10 (eip)"),
+    line(60, 2, "R070", gets("n2", 2, "n1 stopped reporting (3.1 s)")),
     line(
         90,
         2,
@@ -91,6 +91,13 @@ def changed(index: int, **fields: Any) -> list[Raw]:
 def test_an_order_that_is_cancelled_moves_nothing_any_more() -> None:
     assert judged([*HISTORY[:5], CANCELLED]).allowed
     assert "line 7 of 7 is no step" in judged([*HISTORY[:5], CANCELLED, HISTORY[5]]).sentence
+
+
+def test_a_problem_is_no_step_though_it_has_the_version_of_one() -> None:
+    steps = [each | {"version": number} for number, each in enumerate(HISTORY[:4], 1)]
+    said = "web is at risk: split-brain, n2 cannot reach n1."
+    problem = line(35, 0, "problem", said, resource="*", kind="note", version=2)
+    assert judged([*steps[:2], problem, *steps[2:]]).allowed
 
 
 def test_an_order_does_not_bind_the_address_to_its_target() -> None:
@@ -176,7 +183,7 @@ def numbered(*lines: Raw) -> list[Raw]:
 
 STOPPED = {"node": "n2", "resources": {"eip": "stopped"}, "pacemaker": "online"}
 FORGED = {
-    "a term is skipped": changed(3, term=3, sentence=gets("n2", 3, "n1 did not answer for 3 s")),
+    "a term is skipped": changed(3, term=3, sentence=gets("n2", 3, "n1 stopped reporting (3 s)")),
     "a sentence of another term": changed(3, term=3),
     "a sentence of another rule": changed(3, rule="R060"),
     "two holders of one term": [
@@ -185,7 +192,7 @@ FORGED = {
     ],
     "granted to a node that has stopped": changed(3, evidence={"i-2": STOPPED}),
     "taken off a node that does not hold it": changed(
-        3, sentence=gets("n2", 2, "n3 did not answer for 3.1 s")
+        3, sentence=gets("n2", 2, "n3 stopped reporting (3.1 s)")
     ),
     "nobody held it, but somebody did": changed(
         3, rule="R050", sentence=gets("n2", 2, "nobody held it")
