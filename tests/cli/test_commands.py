@@ -16,7 +16,7 @@ from eip_arbiter_cli.options import Context
 
 from lab.embedded.cloud import EmbeddedAws
 
-COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "HOLDER", "SINCE", "FAILOVER", "ATTENTION"]
+COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
 
 
 def healthy(cluster: Cluster) -> Cluster:
@@ -47,11 +47,13 @@ class TestLooking:
     ) -> None:
         ill = split(healthy(new_cluster()))
         ran = run("list")
-        head, *rows = ran.out.splitlines()
+        problems, _, table = ran.out.rpartition("\n\n")
+        assert f"{ill.id} is at risk: split-brain" in problems
+        head, *rows = table.splitlines()
         assert head.split() == COLUMNS
         named = [row for row in rows if ill.id in row or web.id in row]
         assert ill.id in named[0]
-        assert named[0].split()[0] == "critical"
+        assert named[0].startswith("at risk ")
         assert "n1" in named[1]
         assert web.public_ip in named[1]
         assert ran.status == 1
@@ -59,9 +61,23 @@ class TestLooking:
     def test_status_begins_with_what_is_wrong(self, run: Run, web: Cluster) -> None:
         assert run("status", web.id).status == 0
         ran = run("status", split(web).id)
-        assert ran.out.splitlines()[0] == f"{web.id}: critical"
-        assert "split-brain" in ran.out.splitlines()[1]
+        assert ran.out.startswith(f"{web.id} is at risk: split-brain, n2 cannot reach n1.")
         assert ran.status == 1
+
+    @pytest.mark.parametrize(
+        ("state", "verb", "section"),
+        [("started", "doctor", "a-node-has-a-problem"), ("starting", "status", "down")],
+    )
+    def test_the_verb_that_was_just_typed_is_not_what_to_type(
+        self, run: Run, web: Cluster, state: str, verb: str, section: str
+    ) -> None:
+        web.say(web.runs("n1", state=state))
+        web.say(web.stands_by("n2", failing=("disk full",)))
+        other = "status" if verb == "doctor" else "doctor"
+        own = run(verb, web.id).out
+        assert f"  See docs/runbook.md#{section}\n" in own
+        assert "Type:" not in own
+        assert f"  Type: eip-arbiter {verb} {web.id} " in run(other, web.id).out
 
     def test_of_a_silent_node_status_shows_its_last_word_as_such(
         self, web: Cluster, capsys: pytest.CaptureFixture[str]
@@ -111,7 +127,7 @@ class TestLooking:
         assert well.status == 0, well.out
         web.operate("pause", minutes=5)
         paused = run("doctor", web.id)
-        assert paused.out.splitlines()[1].split()[:2] == ["failed", "pause"]
+        assert paused.out.startswith(f"{web.id}: automatic failover is paused until ")
         assert paused.status == 1
 
     def test_the_history_says_when_by_this_machines_clock(self, run: Run, web: Cluster) -> None:
@@ -140,7 +156,7 @@ class TestMoving:
         shell.setattr("sys.stdin.isatty", lambda: True, raising=False)
         shell.setattr("click.confirm", says_no)
         ran = run("switchover", web.id)
-        assert asked == ["Order this switchover?"]
+        assert asked == ["Go on with this switchover?"]
         assert f"Now: {web.public_ip} (eip) is on n1" in ran.err
         assert f"Then: Pacemaker would move {web.public_ip} (eip) from n1 to n2." in ran.err
         assert ran.status == 7
@@ -160,8 +176,8 @@ class TestMoving:
         assert (plain.status, "`--force` tries" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
-        assert any(line.startswith("Problem: ") for line in forced)
-        assert "Forced, although n2 could not run eip, says its Pacemaker: a ban." in forced
+        assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
+        assert "Forced, although n2 cannot run eip: its Pacemaker says “a ban”." in forced
 
     def test_move_moves_the_address_and_the_history_knows_who(self, run: Run, web: Cluster) -> None:
         web.say(web.stands_by("n1"))
@@ -188,7 +204,7 @@ class TestMoving:
         nodes.join()
         assert ran.status == 0, ran
         assert ran.out.startswith("served by n2 after ")
-        assert "n2 has yet to read the order" in ran.err
+        assert "n2 has not seen the request yet" in ran.err
         assert run("status", web.id).status == 0, "it ends when `status` is ok again"
 
     def test_wait_gives_up_and_says_that_the_order_stands(self, run: Run, web: Cluster) -> None:
@@ -208,7 +224,7 @@ class TestMoving:
     def test_pause_resume_forget(self, run: Run, web: Cluster) -> None:
         assert "paused for 60 min" in run("pause", web.id, "-m", "kernel update").out
         assert run("resume", web.id).status == 2
-        assert "by the rules again" in run("resume", web.id, "--yes").out
+        assert "fails over automatically again" in run("resume", web.id, "--yes").out
         assert run("forget", web.id, "n2").status == 2, "it still reports"
         assert "forgotten" in run("forget", web.id, "n2", "--yes").out
 

@@ -9,6 +9,7 @@ import select
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -35,10 +36,10 @@ class Told:
 
     def look(self, first: dict[str, Any], second: dict[str, Any]) -> None:
         cluster, local = self.cluster, self.cluster.local
-        cluster.settle_on_n1()
+        local.now_ms = int(time.time() * 1000) - 180_000
+        local.settle_on_n1(cluster)
         arbiter = replace(local.arbiter, announcer=local.announcer(self.aws))
         watch = replace(Watched(local, cluster).watch, arbiter=arbiter)
-        local.wait(-180)
         for _ in range(3):
             local.hear(cluster.runs("n1", next_report_within_ms=30_000, **first), 60)
             local.hear(cluster.stands_by("n2", next_report_within_ms=30_000, **second))

@@ -14,7 +14,7 @@ from core.local import Local
 from core.observed import messages
 from docs.pages import blocks
 
-UNHEARD = "n1 has not reported lately"
+UNHEARD = "n1 stopped reporting"
 
 
 def old_holder_is_refused(cluster: Cluster) -> None:

@@ -51,6 +51,7 @@ def test_a_planned_failover_costs_two_state_writes_one_ec2_call_one_history_writ
         "AssociateAddress": 1,
         "PutItem": 1,
         "PutEvents": 1,
+        "Publish": 1,
     }
     assert settled_then_told(cluster, since)
 
@@ -59,7 +60,13 @@ def settled_then_told(cluster: Cluster, since: float) -> bool:
     """Whether the event came after all that the move waited for."""
     made = [call.operation for call in cluster.calls(since)]
     move = made.index("AssociateAddress")
-    return made[move : move + 4] == ["AssociateAddress", "PutItem", "UpdateItem", "PutEvents"]
+    return made[move : move + 5] == [
+        "AssociateAddress",
+        "PutItem",
+        "UpdateItem",
+        "PutEvents",
+        "Publish",
+    ]
 
 
 def test_a_failover_of_a_dead_holder_costs_the_same_however_often_the_claim_is_repeated(

@@ -85,6 +85,8 @@ def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED)
         return [Request(action, table(aws))]
     if service == "events":
         return [put(aws, says="eip-arbiter", kind="Address Moved")]
+    if service == "sns":
+        return [Request(action, aws.stack.resources["Notices"].ref)]
     if operation.startswith("Describe"):
         return [Request(action, "*")]
     kinds = MOVED if operation == "AssociateAddress" else (MOVED[0], MOVED[2])
@@ -105,6 +107,7 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
         ("plan", {"node": "n1"}),
         ("doctor", {}),
         ("pause", {"minutes": 1}),
+        ("silence", {"problem": f"{cluster.id}/pause", "minutes": 1}),
         ("resume", {}),
         ("failover", {"target": "n2"}),
     ):
@@ -160,7 +163,7 @@ RARE = {
     ("Watch", "ec2:DisassociateAddress"): "the same, when no report comes",
     ("Operate", "ec2:DisassociateAddress"): "the same, after an operator's command",
     ("Watch", "dynamodb:UpdateItem"): "R031 commits and settles",
-    ("Watch", "events:PutEvents"): "tells of silence",
+    ("Watch", "sns:Publish"): "a problem that lasts",
 }
 
 
@@ -181,6 +184,7 @@ def test_a_call_to_anything_else_is_denied_to_every_function(aws: EmbeddedAws) -
         asked += [
             (own, Request("dynamodb:GetItem", table(aws, "other"))),
             (own, Request("dynamodb:DeleteItem", table(aws))),
+            (own, Request("sns:Publish", f"arn:aws:sns:{aws.region}:{ACCOUNT}:other")),
             (own, Request("dynamodb:DeleteTable", table(aws))),
             (own, Request("ec2:ReleaseAddress", MOVED[0], TAGGED)),
             (own, Request("ec2:TerminateInstances", MOVED[1], TAGGED)),

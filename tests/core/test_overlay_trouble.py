@@ -166,10 +166,15 @@ def test_of_addresses_that_ec2_does_not_tell_of_nothing_is_believed(
     watch = watch_of(overlaid, routing)
     writable(watch.memory).keep_clusters(frozenset({overlaid.id}))
     routing.wait(90)
+    routing.hear(overlaid.stands_by("n1", state="started"))
+    routing.hear(overlaid.stands_by("n2"))
     watch.run()
-    problems = watch.memory.seen(overlaid.id).unready["eip"].problems
-    assert any("nothing is known of its addresses of kind route" in text for text in problems)
-    assert not any("EC2 has no" in text for text in problems), "that would be evidence"
+    seen = watch.memory.seen(overlaid.id)
+    word = seen.ec2["eip"]
+    assert "AccessDenied" in word.untold
+    assert (word.elsewhere, word.untagged) == ("", False), "that would be evidence"
+    (found,) = [each.problem for each in seen.episodes.values()]
+    assert (found.severity, "AccessDenied" in found.why) == ("at risk", True), found.why
 
 
 def test_all_routes_that_somebody_deleted_are_back_after_one_look(

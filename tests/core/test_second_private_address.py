@@ -59,9 +59,9 @@ def test_what_a_person_put_on_the_primary_one_is_put_back_by_the_watch(
     watched.look()
     assert where(aws, second) == n1.private_ips[1]
     assert (second.holder, second.address.term) == ("n1", 1)
-    assert second.history()[-1]["sentence"]["S"] == (
-        f"R031: EC2 has {second.public_ip} at {n1.private_ips[0]} of n1, "
-        f"not at {n1.private_ips[1]} (drift)"
+    assert second.history("note")[0]["sentence"]["S"] == (
+        f"R031: {second.public_ip} goes back to n1: "
+        f"EC2 had it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
     local.operate({"verb": "pause", "cluster": second.id, "minutes": 60})
     second.world.associate("n1")

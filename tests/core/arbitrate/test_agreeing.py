@@ -126,7 +126,7 @@ class TestAnotherPrivateAddress:
         assert plan.addresses == before.addresses
         assert plan.waits[0].endswith(why)
         assert plan.waits[1] == (
-            "203.0.113.2 (vip) is taken in once private address number 0 is free, "
+            "203.0.113.2 (vip) is added once private address number 0 is free, "
             "where 203.0.113.1 (eip) is"
         )
 

@@ -10,8 +10,6 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.arbitrate import announcing
-from eip_arbiter.fleet import checks
 from eip_contract.answer import STRANGER
 from eip_contract.report import ResourceState
 
@@ -54,15 +52,18 @@ def test_a_stranger_is_refused_and_the_standby_served(
 
 
 def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
-    cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, local: Local
 ) -> None:
-    sent: list[announcing.Announcement] = []
-    monkeypatch.setattr(type(local.arbiter.announcer), "announce", lambda _, it: sent.append(it))
-    n3_claims(cluster, local, 5)
-    (sentence,) = [it.detail["sentence"] for it in sent]
-    assert sentence.startswith(f"{cluster.instance('n3')} (Corosync cluster drill)")
-    assert sentence in str(cluster.operate("doctor"))
-    assert sentence in checks.of_nodes(cluster.snapshot, local.now_ms), "as `list` has it"
+    watched = Watched(local, cluster)
+    for _ in range(3):
+        local.wait(120)
+        watched.calm()
+        n3_claims(cluster, local, 2)
+        watched.look(1)
+    (told,) = [each.detail for each in watched.heard.said]
+    assert told["key"] == f"{cluster.id}/{cluster.instance('n3')}/stranger"
+    assert told["why"].startswith("It is in the Corosync cluster drill")
+    assert told["sentence"] in local.operate({"verb": "doctor", "cluster": cluster.id})["sentence"]
 
 
 def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_its_promise(
@@ -123,7 +124,8 @@ def test_its_own_word_gets_a_node_nothing_while_a_standby_knows_nothing_of_it(
     local.hear(cluster.stands_by("n2"))
     local.hear(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
-    assert "which no member confirms" in str(cluster.operate("doctor"))
+    planned = local.operate({"verb": "plan", "cluster": cluster.id, "node": "n1"})
+    assert "which no member confirms" in str(planned["addresses"][0]["why_not"])
     local.hear(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
@@ -192,4 +194,7 @@ def test_a_node_without_pacemaker_is_listed_though_nobody_has_met_it(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n3"))
-    assert cluster.instance("n3") in checks.of_strangers(cluster.snapshot)[0].sentence
+    problems = local.operate({"verb": "status", "cluster": cluster.id})["problems"]
+    assert [each["about"] for each in problems if each["kind"] == "stranger"] == [
+        cluster.instance("n3")
+    ]

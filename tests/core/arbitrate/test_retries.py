@@ -55,7 +55,7 @@ class TestOneLostReply:
         assert cluster.snapshot.paused_until_ms == 0
         paused, resumed = told(cluster)
         assert paused.startswith("pause: ")
-        assert paused.endswith(" (by alice: kernel update)")
+        assert paused.endswith(" (by alice: “kernel update”)")
         assert resumed.startswith("resume: ")
 
     def test_of_an_order(self, cluster: Cluster, local: Local, lose: Callable[..., None]) -> None:
@@ -64,7 +64,7 @@ class TestOneLostReply:
         assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
         assert cluster.address.order is not None
         (accepted,) = told(cluster)
-        assert accepted.endswith(" (by alice: kernel update)")
+        assert accepted.endswith(" (by alice: “kernel update”)")
 
     def test_of_a_forgotten_node(
         self, cluster: Cluster, local: Local, lose: Callable[..., None]
@@ -112,7 +112,7 @@ class TestNoReplyAtAll:
         assert cluster.snapshot.paused_until_ms > local.now_ms
         local.hear(cluster.runs("n1"), after_seconds=10)
         (paused,) = told(cluster)
-        assert paused.endswith(" (by alice: kernel update)")
+        assert paused.endswith(" (by alice: “kernel update”)")
         assert cluster.snapshot.waiting == ()
 
     def test_to_an_order_is_told_as_unknown_and_asking_again_tells(
@@ -129,7 +129,7 @@ class TestNoReplyAtAll:
         local.hear(cluster.claims("n2", lost=()), after_seconds=10)
         assert (cluster.holder, cluster.address.term) == ("n2", 2)
         (accepted,) = told(cluster)
-        assert accepted.endswith(" (by alice: kernel update)")
+        assert accepted.endswith(" (by alice: “kernel update”)")
 
     def test_to_what_follows_leaves_the_answer_as_it_is(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
@@ -181,7 +181,7 @@ class TestAHistoryThatTakesNoLine:
         assert told(cluster) == []
         grant, accepted, _ = inspection.tell_history({"cluster": cluster.id})["lines"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
-        assert accepted["sentence"].endswith(" (by alice: kernel update)")
+        assert accepted["sentence"].endswith(" (by alice: “kernel update”)")
 
 
 def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(

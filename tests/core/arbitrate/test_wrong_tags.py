@@ -9,6 +9,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_address import Ec2Addresses
 from eip_arbiter.aws.tags import TAG_CLUSTER, wrong_of_address, wrong_of_instance
@@ -85,8 +86,8 @@ def node(cluster: Cluster, name: str) -> Node:
 
 def ill(local: Local, cluster: Cluster) -> str:
     """What the doctor complains about."""
-    nothing: Any = None
-    inspection = Inspection(local.arbiter, nothing, looks=Ec2(local.ec2))
+    reader = DynamoDbFleet(local.dynamodb, cluster.table_name)
+    inspection = Inspection(local.arbiter, reader, looks=Ec2(local.ec2))
     answer = inspection.doctor({"cluster": cluster.id})
     return "" if answer["outcome"] == "ok" else str(answer["sentence"])
 
@@ -99,11 +100,12 @@ class TestAnAddress:
         before = cluster.address
         tag(ec2, allocation(cluster), "private-ip-index", value)
         for _ in range(2):
+            watched.local.wait(120)
             watched.calm()
-            watched.look()
+            watched.look(1)
         assert cluster.address == before
         assert f"its tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
-        assert "Not Ready" in " ".join(watched.heard.kinds), "people are told"
+        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"], "people are told"
         assert "not a whole number from 0 on" in ill(watched.local, cluster)
         tag(ec2, allocation(cluster), "private-ip-index", "0")
         watched.calm()
@@ -168,9 +170,8 @@ class TestANode:
         says = f"'eni-gone', none of its interfaces: {before.interface_id} is taken"
         assert says in str(watched.local.told)
         assert says in node(cluster, "n2").wrong_tags
-        assert f"n2 is not tagged as it should be: its tag eip-arbiter:interface is {says}" in ill(
-            watched.local, cluster
-        )
+        fact = "a tag of n2 is wrong. Its tag eip-arbiter:interface is"
+        assert f"{fact} {says}" in ill(watched.local, cluster)
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},

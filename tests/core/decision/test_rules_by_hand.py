@@ -45,9 +45,12 @@ class TestR020Order:
         ("target", "why"),
         [
             (going("stopping", standing_by()), "is stopping, says EC2"),
-            (standing_by(failing=("disk",)), "is unhealthy (disk)"),
+            (standing_by(failing=("disk",)), "is unhealthy: its agent reports “disk”"),
             (standing_by(quorate=False, quorum_mode="device"), "has no quorum, and n1 has"),
-            (standing_by(order=OrderProgress("ops-1", "failed", "no")), "does not take over: no"),
+            (
+                standing_by(order=OrderProgress("ops-1", "failed", "no")),
+                "did not take over: its agent reports “no”",
+            ),
         ],
     )
     def test_even_a_forced_order_ends_with_the_reason(self, target: Node, why: str) -> None:

@@ -28,7 +28,8 @@ def test_its_command_moves_the_address_and_the_history_names_who_asked(cluster: 
     assert (answer["outcome"], answer["noted"]) == ("ok", True)
     assert cluster.world.holder() == "n1", "it runs nothing itself"
     (line,) = cluster.history("note")
-    assert line["sentence"]["S"].endswith("by hand were told (by alice: EC2 refuses)")
+    assert line["sentence"]["S"].endswith(" (by alice: “EC2 refuses”)")
+    assert line["sentence"]["S"].startswith("break-glass: ")
     typed(cluster, answer["ec2"])
     assert cluster.world.holder() == "n2"
 

@@ -43,7 +43,7 @@ class TestForget:
         assert cluster.instance("n2") not in cluster.snapshot.nodes
         (line,) = cluster.history("note")
         assert line["sentence"]["S"] == (
-            f"forget: {answer['sentence']} (by alice: its clock was ahead)"
+            f"forget: {answer['sentence']} (by alice: “its clock was ahead”)"
         )
         local.hear(cluster.stands_by("n2", incarnation=2))
         report = cluster.snapshot.nodes[cluster.instance("n2")].report
@@ -58,7 +58,7 @@ class TestForget:
         local.wait(3_600)
         for report in (three.runs("n1"), three.stands_by("n2")):
             local.hear(report)
-        assert "n3 has not reported lately" in inspection.doctor({"cluster": three.id})["sentence"]
+        assert "n3 stopped reporting" in inspection.doctor({"cluster": three.id})["sentence"]
         forget(local, three, "n3")
         assert inspection.doctor({"cluster": three.id})["outcome"] == "ok"
         assert cluster.id != three.id
@@ -67,7 +67,7 @@ class TestForget:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=r"n1 holds .* \(eip\): `failover` or `move` it"):
+        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): `failover` or `move` it"):
             forget(local, cluster, "n1")
         order = {"verb": "switchover", "cluster": cluster.id, "holder": "n1", "target": "n2"}
         local.operate({**order, "request_id": "ops-1"})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any
 
 import pytest
@@ -10,7 +11,8 @@ from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import writable
 from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.looks import Ec2Word, Seen, Unready
+from eip_arbiter.fleet.times import clock
+from eip_arbiter.looks import Ec2Word, Seen
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
 
@@ -31,8 +33,8 @@ class TestHistory:
         assert (answer["outcome"], answer["cluster"]) == ("ok", cluster.id)
         followed, moved, accepted, first = answer["lines"]
         assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "note", 1)
-        newest = f"{followed['at']}: {followed['sentence']}"
-        assert answer["sentence"] == f"the newest line of {cluster.id} is of {newest}"
+        at_ms = int(datetime.fromisoformat(followed["at"]).timestamp()) * 1000
+        assert answer["sentence"] == f"{clock(at_ms)}: {followed['sentence']}"
         assert (followed["rule"], followed["kind"], followed["term"]) == ("R020", "note", 2)
         assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
         assert moved["sentence"] == (
@@ -73,9 +75,9 @@ class TestPlan:
         answer = cluster.operate("plan", node="n1")
         (address,) = answer["addresses"]
         assert (address["from"], address["to"], address["rule"]) == ("n1", "n2", "R070")
-        moves = f"{cluster.public_ip} (eip) moves to n2 (R070)"
+        moves = f"{cluster.public_ip} (eip) moves to n2"
         assert address["sentence"] == f"if n1 fails now, {moves}; Pacemaker starts eip on n2"
-        assert (address["why_not"], address["last_look"]) == ([], [])
+        assert address["why_not"] == []
         assert cluster.table() == before
         assert cluster.moves(since) == []
 
@@ -106,7 +108,7 @@ class TestPlan:
         local.hear(cluster.stands_by("n2", failing=("disk full",)))
         address = self.plan(inspection, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
-        assert address["why_not"] == ["n2 is unhealthy (disk full)"]
+        assert address["why_not"] == ["n2 is unhealthy: its agent reports “disk full”"]
 
     def test_of_a_paused_cluster_is_that_nobody_would_serve_since_it_is_paused(
         self, cluster: Cluster, local: Local, inspection: Inspection
@@ -115,29 +117,30 @@ class TestPlan:
         local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 60})
         address = self.plan(inspection, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
-        nobody = f"nobody would serve with {cluster.public_ip} (eip): {cluster.id} is paused (R010)"
+        nobody = f"nobody would serve with {cluster.public_ip} (eip): {cluster.id} is paused"
         assert address["sentence"].startswith(f"if n1 fails now, {nobody}; ")
         assert address["why_not"] == [f"{cluster.id} is paused"]
 
-    def test_repeats_what_the_last_look_found_at_ec2(
+    def test_does_not_count_on_a_standby_that_a_peer_has_just_lost(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
         local.settle_on_n1(cluster)
-        found = Unready(local.now_ms, told=True, problems=("EC2 would not",))
-        writable(inspection.reader).keep_seen(cluster.id, Seen({}, {"eip": found}))
-        assert self.plan(inspection, cluster)["last_look"] == ["EC2 would not"]
+        local.hear(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # lost 2 s ago
+        address = self.plan(inspection, cluster)
+        lost = "n2 has not reported since n1 lost contact with it"
+        assert (address["to"], address["why_not"]) == (None, [lost])
 
     def test_does_not_promise_what_ec2_refused_at_the_last_look(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.stands_by("n2"))
-        why = "EC2 would not move it to n2: UnauthorizedOperation"
-        word = Ec2Word(local.now_ms, (), {cluster.instance("n2"): why})
-        writable(inspection.reader).keep_seen(cluster.id, Seen({}, {}, {"eip": word}))
+        why = "n2 would be refused by EC2: a dry run gave UnauthorizedOperation"
+        word = Ec2Word(local.now_ms, refusals={cluster.instance("n2"): "UnauthorizedOperation"})
+        writable(inspection.reader).keep_seen(cluster.id, Seen({"eip": word}))
         address = self.plan(inspection, cluster)
         assert (address["to"], address["why_not"]) == ("n2", [why])
-        assert address["sentence"].endswith(f"; but {why}")
+        assert f"moves to n2, but {why}; " in address["sentence"]
 
     def test_chooses_the_better_one_of_two_by_the_rules_own_order(
         self, new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 from core.fleet.many import Item, fleet
@@ -13,18 +14,20 @@ from eip_arbiter.assembly import now_ms
 from eip_arbiter.aws import dynamodb_fleet
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.fleet.clusters import survey
-from eip_arbiter.operate.listing import USUAL_CLUSTERS
+from eip_arbiter.fleet.clusters import Judge
+from eip_arbiter.operate.inspecting import USUAL_CLUSTERS
 
 from lab.embedded.cloud import EmbeddedAws
 
 pytestmark = pytest.mark.long
 
 NAMES = [f"c{number:03d}" for number in range(300)]
+UNREAD = "The state of {} cannot be read. Reason: "
 
 
 def nobody(item: Item) -> None:
-    del item["a"]["M"]["eip"]["M"]["h"]
+    address = item["a"]["M"]["eip"]["M"]
+    del address["h"], address["e"]
 
 
 def without_nodes(item: Item) -> None:
@@ -38,8 +41,8 @@ def absurd(item: Item) -> None:
 @pytest.fixture
 def settled(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1"))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.say(cluster.runs("n1", next_report_within_ms=60_000))
+    cluster.say(cluster.stands_by("n2", next_report_within_ms=60_000))
     return cluster
 
 
@@ -56,11 +59,12 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
         reader = DynamoDbFleet(local.dynamodb, settled.table_name)
         # A busy machine may have the client repeat a call, which is counted once here.
         local.calls.made.clear()
-        survey(reader, local.arbiter.policy, now_ms)
+        Judge(local.arbiter.policy, now_ms).fleet(reader)
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert len(answer["clusters"]) == USUAL_CLUSTERS
     assert answer["left_out"] == len(NAMES) - USUAL_CLUSTERS
-    assert answer["sentence"].startswith("300 clusters: 1 critical, 299 ok; no node holds ")
+    assert answer["sentence"].startswith("DOWN: nobody serves c123 ")
+    assert answer["sentence"].endswith(" 300 clusters: 1 down, 299 ok.")
     worst, well, *_ = answer["clusters"]
     assert (worst["cluster"], worst["state"]) == ("c123", "critical")
     assert (well["cluster"], well["state"], well["needs"]) == ("c000", "ok", [])
@@ -74,12 +78,12 @@ def test_what_cannot_be_read_or_understood_is_critical_and_says_why(settled: Clu
         answer = listed(settled)
     said = {c["cluster"]: (c["state"], c["needs"][:1]) for c in answer["clusters"]}
     assert said == {
-        "b": ("critical", ["b cannot be read: its item is broken: KeyError: 'm'"]),
+        "b": ("critical", [UNREAD.format("b") + "its item is broken: KeyError: 'm'."]),
         "c": ("critical", [said["c"][1][0]]),
-        "d": ("critical", ["d cannot be read: the table has no state of it"]),
+        "d": ("critical", [UNREAD.format("d") + "the table has no state of it."]),
         "a": ("ok", []),
     }
-    assert said["c"][1][0].startswith("c cannot be read: TypeError: ")
+    assert said["c"][1][0].startswith(UNREAD.format("c") + "TypeError: ")
     assert list(said) == ["b", "c", "d", "a"]
 
 
@@ -126,7 +130,7 @@ def test_a_table_that_answers_no_batch_makes_every_cluster_critical(
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         answer = listed(settled)
     assert [c["state"] for c in answer["clusters"]] == ["critical"] * 2
-    assert answer["clusters"][0]["needs"][0].startswith("a cannot be read: DynamoDB did not answer")
+    assert answer["sentence"].startswith(UNREAD.format("a") + "DynamoDB did not answer")
 
 
 def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
@@ -150,10 +154,10 @@ def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) ->
         status["paused_until"],
         status["paused_until_ms"],
     )
-    assert said["addresses"][0]["failover"] == "by order only"
-    *_, order, pause = said["needs"]
-    assert order.startswith(f"order ops-1 sends {settled.public_ip} (eip) to n2, and stands")
-    assert "by alice: a drill" in pause
+    assert said["problems"] == [{**each, "since_ms": ANY} for each in status["problems"]]
+    order, pause = said["needs"]
+    assert order.startswith(f"{settled.id}: the service is being moved to n2")
+    assert "Paused by alice: “a drill”." in pause
 
 
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])

@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[3]
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 VERBS = (
     "break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
-    "plan, resume, status, switchover"
+    "plan, resume, silence, status, switchover"
 )
 
 
@@ -36,6 +36,9 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
         payload["cluster"] = cluster.id
     if payload["verb"] == "cancel":
         cluster.operate("failover", target="n2", request_id=payload["order"])
+    if payload["verb"] == "silence":
+        cluster.say(cluster.stands_by("n1"))
+        payload["problem"] = payload["problem"].replace("web", cluster.id)
     if payload.get("target", "").startswith("i-"):
         payload["target"] = cluster.instance("n2")
     if payload["verb"] == "move":
@@ -114,10 +117,10 @@ def test_the_address_follows_when_pacemaker_has_moved_the_resource(
 def test_force_overcomes_standby_and_no_more(web: Cluster, local: Local, dry_run: bool) -> None:
     online = web.stands_by("n2").pacemaker
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
-    with pytest.raises(RefusedError, match="Pacemaker is maintenance, so it cannot take over"):
+    with pytest.raises(RefusedError, match="n2 is in maintenance, so it cannot take over"):
         local.order(web, force=True, dry_run=dry_run)
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="standby")))
-    with pytest.raises(RefusedError, match="Pacemaker is standby; `force`"):
+    with pytest.raises(RefusedError, match="n2 is in standby; `force`"):
         local.order(web, dry_run=dry_run)
     local.order(web, force=True, dry_run=dry_run)
     assert (web.address.order is None) == dry_run
@@ -127,7 +130,7 @@ def test_refuses_a_target_that_was_lost_and_has_not_answered_since(
     web: Cluster, local: Local
 ) -> None:
     local.hear(web.runs("n1", lost=("n2",)), after_seconds=5)
-    with pytest.raises(RefusedError, match="n2 has not reported since n1 lost sight of it"):
+    with pytest.raises(RefusedError, match="n2 has not reported since n1 lost contact with it"):
         local.order(web, force=True)
 
 

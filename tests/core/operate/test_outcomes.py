@@ -41,18 +41,16 @@ def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
 
 def test_who_serves_and_the_same_when_asked_again(cluster: Cluster, ask: Ask) -> None:
     said = ask(cluster.stands_by("n1"), cluster.claims("n2", lost=()), cluster.runs("n2"))
-    assert (
-        said == f"moved: served by n2 after 3.0 s; {cluster.public_ip} (eip) is on n2 under term 2"
-    )
+    assert said == f"moved: served by n2 after 3.0 s; {cluster.public_ip} (eip) is on n2"
     assert ask() == said
 
 
 @pytest.mark.parametrize(
     ("state", "said"),
     [
-        ("seen", "accepted: n2 asks its Pacemaker whether it could run eip; "),
-        ("moving", "accepted: Pacemaker is moving the service to n2: eip is started on n1, stop"),
-        ("failed", "ended: n2 does not take over: a ban; "),
+        ("seen", "accepted: n2 is asking its Pacemaker whether it can run eip; "),
+        ("moving", "accepted: Pacemaker is moving the service to n2: eip is started on n1 and "),
+        ("failed", "ended: n2 did not take over: its agent reports “a ban”; "),
     ],
 )
 def test_what_the_target_says(cluster: Cluster, ask: Ask, state: str, said: str) -> None:
@@ -63,9 +61,9 @@ def test_what_the_target_says(cluster: Cluster, ask: Ask, state: str, said: str)
 
 def test_while_all_nodes_are_silent(ask: Ask, local: Local) -> None:
     began_ms = local.now_ms
-    assert ask().startswith("accepted: n2 has yet to read the order")
+    assert ask().startswith("accepted: n2 has not seen the request yet")
     assert local.now_ms - began_ms == 15_000
-    assert ask().startswith("ended: n2 has not reported lately")
+    assert ask().startswith("ended: n2 stopped reporting")
 
 
 @pytest.mark.parametrize(

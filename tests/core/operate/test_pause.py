@@ -69,27 +69,23 @@ def test_what_ends_nothing_says_so(cluster: Cluster) -> None:
     assert "was not paused" in cluster.operate("resume")["sentence"]
 
 
-def test_a_pause_says_who_and_what_it_replaced_wherever_it_is_shown(
+def test_a_pause_says_who_and_status_has_what_it_replaced(
     cluster: Cluster, local: Local, inspection: Inspection
 ) -> None:
     local.settle_on_n1(cluster)
     pause = {"verb": "pause", "cluster": cluster.id}
     first = local.operate({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
     second = local.operate({**pause, "minutes": 60, "by": "alice"})
-    told = (
-        f"{cluster.id} is paused until {second['until']} "
-        f"(by alice; before it was paused until {first['until']} (by bob: kernel))"
-    )
     status = local.operate({"verb": "status", "cluster": cluster.id})
-    assert status["sentence"].startswith(f"{told}; ")
+    assert status["sentence"].endswith(" UTC. Paused by alice.")
     assert status["paused_by"] == "by alice"
-    assert status["pause_replaced"] == f"until {first['until']} (by bob: kernel)"
+    assert status["pause_replaced"] == f"until {first['until']} (by bob: “kernel”)"
     (check,) = [
         check
         for check in inspection.doctor({"verb": "doctor", "cluster": cluster.id})["checks"]
         if check["check"] == "pause"
     ]
-    assert check["sentence"] == f"{told}: nothing moves but by order; `resume` ends it"
+    assert check["sentence"] == status["sentence"]
     with pytest.raises(RefusedError, match=r"until .* \(by alice\) already"):
         local.operate({**pause, "minutes": 1})
     resumed = local.operate({"verb": "resume", "cluster": cluster.id, "by": "carol"})

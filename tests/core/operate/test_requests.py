@@ -21,7 +21,7 @@ pytestmark = pytest.mark.long
 
 VERBS = (
     "break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
-    "plan, resume, status, switchover"
+    "plan, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
 A_TIME = "it is a time like 2026-11-22T23:00:00Z"
@@ -91,7 +91,7 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
     [
         (
             {"verb": "pause", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
-            ["until is given beside minutes: only one can say when the pause ends"],
+            ["until is given beside minutes: only one can say when it ends"],
         ),
         (
             {"verb": "history", "limit": 101},
@@ -190,7 +190,7 @@ class TestPauseUntil:
         [
             ("2026-11-22T13:00:00Z", ", which is past: it is 2026-11-22T13:00:00.000Z now"),
             ("2026-11-22T13:30:00+01:00", ", which is past: it is 2026-11-22T13:00:00.000Z now"),
-            ("2026-11-29T13:00:01Z", ", which is more than seven days ahead"),
+            ("2026-11-29T13:00:01Z", ", which is more than 7 days ahead"),
             ("2026-11-22T14:00:00", f", which has no zone: {A_TIME}"),
             ("tomorrow", f": {A_TIME}"),
             (1_795_356_000, f": {A_TIME}"),

@@ -19,7 +19,8 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     before, since = cluster.table(), aws.journal.now()
     status = cluster.operate("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
-    assert status["sentence"] == f"{cluster.public_ip} (eip) is on n1 under term 1"
+    assert status["sentence"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
+    assert (status["severity"], status["state"], status["problems"]) == ("ok", "ok", [])
     assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]
     assert (address["resource"], address["public_ip"]) == ("eip", cluster.public_ip)
@@ -44,8 +45,8 @@ def test_says_until_when_the_cluster_is_paused(cluster: Cluster, local: Local) -
         paused["until_ms"],
         paused["until"],
     )
-    it = f"{cluster.public_ip} (eip) is on n1 under term 1"
-    assert status["sentence"] == f"{cluster.id} is paused until {paused['until']}; {it}"
+    assert status["sentence"].startswith(f"{cluster.id}: automatic failover is paused until ")
+    assert f"{paused['until'][11:16]} UTC" in status["sentence"]
 
 
 def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -> None:
@@ -72,25 +73,26 @@ def test_does_not_say_that_an_address_is_where_it_only_goes(
     local.hear(cluster.stands_by("n1"))
     local.hear(cluster.claims("n2", lost=(), public_ips=()))
     status = local.operate({"verb": "status", "cluster": cluster.id})
-    assert status["sentence"] == f"{cluster.public_ip} (eip) is being moved to n2 under term 2"
+    assert status["addresses"][0]["phase"] == "moving"
+    assert f"EC2 refuses to move {cluster.public_ip} to n2" in status["sentence"]
 
 
 def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2"))
-    calm = local.operate({"verb": "status", "cluster": cluster.id})
-    it = f"{cluster.public_ip} (eip)"
-    assert (calm["troubles"], calm["sentence"]) == ([], f"{it} is on n1 under term 1")
     local.hear(cluster.report("n1", state="failed", for_ms=7_000), after_seconds=5)
     local.wait(60)
-    local.hear(cluster.stands_by("n1", for_ms=30_000))
+    local.hear(cluster.runs("n1", state="stopped", for_ms=30_000))
     status = local.operate({"verb": "status", "cluster": cluster.id})
-    first, *others = status["troubles"]
-    assert first == f"n1 holds {it}, but does not run eip (for 30 s)"
-    (silent,) = others
-    assert silent.startswith("n2 has not reported lately, 65 s ago")
-    assert status["sentence"].startswith(f"{first}; {silent}; {it} is on n1")
+    down, silent = status["problems"]
+    assert (status["severity"], status["state"]) == ("down", "critical")
+    assert status["sentence"] == (
+        f"DOWN: nobody serves {cluster.id} ({cluster.public_ip}). "
+        "n1 does not run eip. n2 stopped reporting 65 s ago."
+    )
+    assert local.now_ms - down["since_ms"] == 30_100
+    assert (silent["about"], silent["cause"]) == (cluster.instance("n2"), down["key"])
 
 
 def test_a_node_that_another_one_lost_is_silent_before_its_last_report_is_old(

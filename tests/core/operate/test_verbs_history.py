@@ -24,8 +24,8 @@ def newest(cluster: Cluster) -> dict[str, Any]:
     [
         ({}, ""),
         ({"by": "alice"}, " (by alice)"),
-        ({"reason": "kernel update"}, " (kernel update)"),
-        (AUTHOR, " (by alice: kernel update)"),
+        ({"reason": "kernel update"}, " (“kernel update”)"),
+        (AUTHOR, " (by alice: “kernel update”)"),
     ],
     ids=["nobody", "by", "reason", "both"],
 )
@@ -61,7 +61,7 @@ def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
     assert (accepted["kind"], accepted["rule"], accepted["resource"]) == ("note", "failover", "eip")
     assert accepted["sentence"] == (
         f"order ops-1 is accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
-        "(by alice: kernel update)"
+        "(by alice: “kernel update”)"
     )
 
 

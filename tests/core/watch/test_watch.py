@@ -91,7 +91,7 @@ class TestReadiness:
         assert watched.heard.kinds == ["Problem Began", "Problem Ended"]
         began, ended = (line["sentence"]["S"] for line in watched.cluster.history("note"))
         fact = f"{watched.cluster.id} is at risk: n2 cannot take over."
-        assert began == f"problem: {fact} n2 is unhealthy: its agent reports “disk full”."
+        assert began.startswith(f"problem: {fact} n2 is unhealthy: its agent reports “disk full”.")
         assert ended.startswith(f"problem: Resolved: {fact}")
         watched.local.wait(3_600)
         watched.calm()
@@ -110,8 +110,9 @@ class TestReadiness:
         )
         watched.calm()
         watched.look(1)
-        assert (
-            watched.problems == "n2 would be refused by EC2: a dry run gave UnauthorizedOperation."
+        assert watched.problems == (
+            "n2 would be refused by EC2: a dry run gave UnauthorizedOperation. "
+            "Run eip-agent doctor on n2 to see how to fix it."
         )
 
     def test_ec2s_refusal_stands_until_ec2_is_asked_again(
@@ -193,16 +194,16 @@ class TestReadiness:
 
 @pytest.mark.long
 class TestWhileAwsFails:
-    def test_what_was_not_sent_is_told_by_the_next_look(
+    def test_what_the_bus_did_not_take_is_told_by_the_next_look_even_without_its_mail(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         arbiter = replace(watched.local.arbiter, announcer=watched.local.announcer(aws))
         watched.watch = replace(watched.watch, arbiter=arbiter)
-        for operation in ("PutEvents", "Publish"):
-            aws.faults.set("error", principal="local", operation=operation, status=400)
-            watched.look()
-            assert not any(each.told for each in watched.seen.episodes.values())
-            aws.faults.clear()
+        aws.faults.set("error", principal="local", operation="PutEvents", status=400)
+        watched.look()
+        assert not any(each.told for each in watched.seen.episodes.values())
+        aws.faults.clear()
+        aws.faults.set("error", principal="local", operation="Publish", status=400)
         watched.look()
         assert watched.seen.episodes[f"{watched.cluster.id}/eip/down"].told == "down"
 

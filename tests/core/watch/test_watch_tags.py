@@ -79,7 +79,7 @@ class TestANode:
         ec2.terminate_instances(InstanceIds=[watched.cluster.instance("n1")])
         watched.look()
         assert watched.cluster.holder == "n1"
-        assert "Holder Silent" in watched.heard.kinds
+        assert [each.detail["kind"] for each in watched.heard.said] == ["down"]
 
     def test_that_ec2_said_is_terminated_is_not_asked_about_each_minute(
         self, ec2: Any, watched: Watched
@@ -147,7 +147,8 @@ class TestANode:
         watched.calm()
         watched.look(1)
         assert len(watched.cluster.snapshot.nodes) == 2
-        assert "InternalError" in watched.problems
+        assert "InternalError" in str(watched.local.told)
+        assert watched.local.told.of("failed")
 
 
 class TestAnAddress:
@@ -164,7 +165,7 @@ class TestAnAddress:
         assert (after.resource, after.allocation_id) == ("vip", before.allocation_id)
         assert (after.holder, after.term) == (before.holder, before.term)
 
-    def test_that_is_tagged_for_another_cluster_leaves_this_one(
+    def test_that_is_tagged_for_another_cluster_leaves_this_one_at_risk_while_its_nodes_report(
         self,
         aws: EmbeddedAws,
         ec2: Any,
@@ -184,7 +185,15 @@ class TestAnAddress:
         watched.local.hear(watched.cluster.claims("n2"))
         assert watched.cluster.moves(since) == []
         watched.look(1)
-        assert inspection.doctor({"cluster": watched.cluster.id})["outcome"] != "ok"
+        fact = f"{watched.cluster.id} is at risk: it has no address."
+        assert inspection.doctor({"cluster": watched.cluster.id})["sentence"].startswith(fact)
+        watched.look(120)
+        assert watched.cluster.id in watched.watch.memory.clusters(), "while its nodes report"
+        watched.look(3_600)
+        said = [each.detail for each in watched.heard.said]
+        told = [each["sentence"] for each in said if each["cluster_id"] == watched.cluster.id]
+        assert told == [fact, f"Resolved: {fact}"]
+        assert watched.cluster.id not in watched.watch.memory.clusters()
 
     def test_whose_tags_are_a_double_is_told_and_left_alone(
         self, aws: EmbeddedAws, ec2: Any, watched: Watched
@@ -193,11 +202,12 @@ class TestAnAddress:
         second = ec2.allocate_address(Domain="vpc")
         tag(ec2, second["AllocationId"], CLUSTER_TAG, watched.cluster.id)
         for _ in range(2):
+            watched.local.wait(120)
             watched.calm()
             watched.look(1)
         assert watched.cluster.snapshot.addresses == before
         assert "have the same eip-arbiter:resource" in watched.problems
-        assert "Not Ready" in watched.heard.kinds
+        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"]
         aws.client("ec2", "lab").release_address(AllocationId=second["AllocationId"])
 
     def test_that_was_tagged_since_is_taken_in(self, ec2: Any, watched: Watched) -> None:

@@ -108,11 +108,11 @@ def active_node(browser: Chrome) -> tuple[str, str]:
 def test_a_visitor_switches_over_and_breaks_a_node(demo: str, browser: Chrome) -> None:
     browser.set_window_size(*DESK)
     browser.get(demo)
-    awaits(browser, "A failover would work now")
+    awaits(browser, "Failover: would work")
     active, other = active_node(browser)
 
     press(browser, f"Switch over to {other}")
-    awaits(browser, f"from {active} to {other}?", "Now: ")
+    awaits(browser, f"Switch over to {other}?", f"{active} serves it")
     press(browser, "No")
     awaits(browser, f"203.0.113.1 is on {active}")
     press(browser, f"Switch over to {other}")
@@ -120,12 +120,12 @@ def test_a_visitor_switches_over_and_breaks_a_node(demo: str, browser: Chrome) -
     awaits(browser, '"outcome": "accepted"')
     press(browser, "Back")
     # Pacemaker follows, the order ends, and the way back is open.
-    awaits(browser, f"203.0.113.1 is on {other}", "A failover would work now", "switchover ordered")
+    awaits(browser, f"203.0.113.1 is on {other}", "Failover: would work", "switchover requested")
 
     press(browser, f"Power off {other}")
     awaits(browser, f"203.0.113.1 is on {active}", f"Power on {other}", "R070")
     press(browser, f"Power on {other}")
-    awaits(browser, "A failover would work now", f"Power off {other}")
+    awaits(browser, "Failover: would work", f"Power off {other}")
 
 
 def test_the_keyboard_is_enough_and_keeps_its_place_when_the_page_is_renewed(
@@ -145,7 +145,7 @@ def test_the_keyboard_is_enough_and_keeps_its_place_when_the_page_is_renewed(
     eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
     assert browser.execute_script(focused) == f"Switch over to {other}"
     ActionChains(browser).send_keys(Keys.ENTER).perform()
-    awaits(browser, f"over from {active} to {other}?")
+    awaits(browser, f"Switch over to {other}?", f"{active} serves it")
 
 
 SHADE = "return getComputedStyle(document.body).backgroundColor"
@@ -178,7 +178,7 @@ def test_every_page_fits_and_the_ill_are_seen_without_scrolling(
         assert fits(browser), name
         if name == "":
             last = browser.find_elements(By.CSS_SELECTOR, ".warn.state, .bad.state")[-1]
-            assert last.text == "warning"
+            assert last.text == "at risk"
             assert last.rect["y"] < size[1]
             fold = browser.find_element(By.TAG_NAME, "summary")
             assert fold.rect["y"] < size[1]
@@ -209,6 +209,6 @@ def test_hostile_text_of_a_node_is_text_in_the_browser(browser: Chrome, tmp_path
         assert arrived[0].error is None
         with WidgetServer(aws) as server:
             browser.get(server.url)
-            awaits(browser, "is unhealthy (<img src=x")
+            awaits(browser, "is unhealthy: its agent reports “(img src=x")
             assert browser.title == "EIP Arbiter, on this machine"
             assert browser.find_elements(By.CSS_SELECTOR, ".eip img, .eip script") == []

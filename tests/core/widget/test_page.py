@@ -137,9 +137,9 @@ def test_a_cluster_of_two_addresses_has_a_line_for_each() -> None:
     second = replace(address(), resource="db", public_ip="203.0.113.99", holder=N2)
     both = {**read.snapshot.addresses, "db": second}
     read = replace(read, snapshot=replace(read.snapshot, addresses=both))
-    said = text(page(fleet(read, *well(1))))
-    assert "203.0.113.99 (db)" in said
-    assert said.count("pair") == 1
+    both_lines = page(fleet(read, *well(1)))
+    assert "203.0.113.99 (db)" in text(both_lines)
+    assert labels(both_lines).count("pair") == 1
     own = page(fleet(read, *well(1)), "pair")
     assert "203.0.113.99 is on n2" in text(own)
 

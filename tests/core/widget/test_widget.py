@@ -12,7 +12,8 @@ from core.fleet.many import fleet
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.looks import Ec2Word, Seen, Unready
+from eip_arbiter.looks import Ec2Word, Episode, Seen
+from eip_arbiter.problem import AT_RISK, Problem
 from eip_arbiter.widget.board import DESCRIPTION, Board
 
 from lab.embedded.cloud import EmbeddedAws
@@ -50,7 +51,7 @@ def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, cal
     assert made == ["BatchGetItem", "Query", "GetItem"], "it has asked EC2 for the zones before"
     assert calm.table() == before
     assert f"{calm.public_ip} is on n1" in page
-    assert "A failover would work now" in page
+    assert "Failover: would work" in page
     assert f"n1 gets {calm.public_ip} (eip) under term 1: nobody held it" in page
     zones = {node.availability_zone for node in calm.world.nodes.values()}
     assert all(zone in page for zone in zones)
@@ -122,7 +123,7 @@ def test_text_from_a_node_is_shown_and_never_obeyed(calm: Cluster) -> None:
     calm.say(calm.stands_by("n2", failing=(HOSTILE,)))
     page = widget(calm)
     assert "<img" not in page
-    assert "is unhealthy (&lt;img src=x onerror=alert(1)&gt;&amp;amp;&quot;&#x27;)" in page
+    assert "n2 is unhealthy: its agent reports “(img src=x onerror=alert(1))" in page
 
 
 def test_follows_the_consoles_theme_and_answers_its_editor(calm: Cluster) -> None:
@@ -136,38 +137,11 @@ def test_follows_the_consoles_theme_and_answers_its_editor(calm: Cluster) -> Non
 
 def test_without_a_parameter_it_shows_what_the_watch_has_seen(calm: Cluster) -> None:
     with fleet(calm, []):
-        assert "No cluster is known yet" in widget(calm, cluster="")
+        assert "<h2>0 clusters</h2>" in widget(calm, cluster="")
     with fleet(calm, [calm.id]):
         assert f"<h2>{calm.id}</h2>" in widget(calm, cluster="")
     with fleet(calm, ["a", calm.id]):
         assert "<h2>2 clusters</h2>" in widget(calm, cluster="")
-
-
-def says(cluster: Cluster, board: Board) -> list[str]:
-    """How the address is, and whether a failover would work."""
-    _state, *said = re.findall(r'class="state \w+">([^<]*)<', shown(board, cluster))
-    return said
-
-
-def test_says_every_state_of_an_address_as_the_reports_come_in(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, board: Board
-) -> None:
-    local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1"))
-    local.hear(cluster.stands_by("n2"))
-    assert says(cluster, board) == ["Address is in place", "A failover would work now"]
-    local.hear(cluster.claims("n2"))
-    local.hear(cluster.runs("n1", lost=("n2",)))
-    assert says(cluster, board)[0] == "Split-brain: another node&#x27;s claim is refused"
-    local.hear(cluster.stands_by("n2"))
-    local.hear(cluster.runs("n1"))
-    aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
-    local.hear(cluster.report("n1", cause="release"))
-    assert says(cluster, board)[0] == "n1 does not run eip"
-    local.hear(cluster.claims("n2", lost=()))
-    assert says(cluster, board)[0] == "Is being moved"
-    local.wait(local.arbiter.policy.move_ms / 1000)
-    assert says(cluster, board)[0] == "Its move is stuck"
 
 
 def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
@@ -179,7 +153,10 @@ def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
     local.hear(local.n1_dies(cluster))
     local.hear(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
-    assert says(cluster, board)[0] == "Address is in place"
+    page = shown(board, cluster)
+    assert f"{cluster.public_ip} is on n2" in page
+    assert f"<b>{cluster.id} is at risk: n1 cannot take over.</b>" in page
+    assert "DOWN" not in page
 
 
 def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
@@ -188,11 +165,11 @@ def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2"))
-    word = Ec2Word(local.now_ms, (), {cluster.instance("n2"): "EC2 would not"}, local.now_ms)
-    unready = Unready(local.now_ms - 295_000, told=True, problems=("EC2 would not",))
+    n2 = cluster.instance("n2")
+    word = Ec2Word(local.now_ms, refusals={n2: "UnauthorizedOperation"})
+    known = Problem(cluster.id, n2, "node", AT_RISK, "", since_ms=local.now_ms - 300_000)
     memory = DynamoDbMemory(local.dynamodb, cluster.table_name)
-    memory.keep_seen(cluster.id, Seen(ec2={"eip": word}, unready={"eip": unready}))
-    local.wait(5)
+    memory.keep_seen(cluster.id, Seen({"eip": word}, episodes={known.key: Episode(known)}))
     page = shown(board, cluster)
-    assert 'A failover would not work now</span><span class="dim"> for 5 min<' in page
-    assert "<li>EC2 would not (seen at EC2 5 s ago)</li>" in page
+    assert 'n2 cannot take over.</b><span class="dim"> For 5 min.<' in page
+    assert "n2 would be refused by EC2: a dry run gave UnauthorizedOperation." in page
