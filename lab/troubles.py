@@ -41,6 +41,11 @@ class OnCall:
     steps: list[str] = field(default_factory=list)
     _mails: list[Mail] = field(default_factory=list)
 
+    @property
+    def cluster(self) -> RealCluster:
+        """The site's, which is a real one here."""
+        return cast("RealCluster", self.site.cluster)
+
     def arrives(self, how: str, sentence: str, at: float | None = None) -> None:
         """Notes a message; raises `ClusterError` if its first word is false."""
         seconds = (at or time.monotonic()) - self.began
@@ -64,7 +69,7 @@ class OnCall:
             time.sleep(0.3)
             return bool(condition())
 
-        self.site.cluster.wait_until(look, what, PATIENCE_SECONDS)
+        self.cluster.wait_until(look, what, PATIENCE_SECONDS)
 
     def mail(self, part: str) -> Mail:
         """The first one with this in its subject."""
@@ -87,7 +92,7 @@ class OnCall:
 
     def on(self, node: str, script: str) -> str:
         """What a shell prints on a node."""
-        return self.site.cluster.run(node, ["sh", "-c", script], check=False).stdout
+        return self.cluster.run(node, ["sh", "-c", script], check=False).stdout
 
     def calm(self) -> None:
         """Waits until all is well, and each alert is closed."""
@@ -107,27 +112,27 @@ class OnCall:
 
 def split_brain(it: OnCall) -> None:
     """Split-brain."""
-    it.site.cluster.partition(it.standby)
+    it.cluster.partition(it.standby)
     it.paste(it.mail("split-brain").commands[0])
-    it.do("repair the network", it.site.cluster.heal)
+    it.do("repair the network", it.cluster.heal)
 
 
 def holder_dead(it: OnCall) -> None:
     """The active node dies."""
-    it.site.cluster.power_off(it.active)
+    it.cluster.power_off(it.active)
     it.mail(" moved ")
     it.paste(it.mail("cannot take over").commands[0])
-    it.do(f"start {it.active}", lambda: it.site.cluster.power_on(it.active))
+    it.do(f"start {it.active}", lambda: it.cluster.power_on(it.active))
 
 
 def banned_then_dead(it: OnCall) -> None:
     """The standby is banned, then the active node dies."""
-    it.site.cluster.pcs(it.active, "resource", "ban", "eip", it.standby)
-    it.site.cluster.power_off(it.active)
+    it.cluster.pcs(it.active, "resource", "ban", "eip", it.standby)
+    it.cluster.power_off(it.active)
     it.began = time.monotonic()
     it.paste(it.mail("DOWN").commands[0], "--yes")
     it.until(lambda: it.site.who_answers() == it.standby, "the command has ended the outage")
-    it.do(f"start {it.active}", lambda: it.site.cluster.power_on(it.active))
+    it.do(f"start {it.active}", lambda: it.cluster.power_on(it.active))
 
 
 def moved_by_hand(it: OnCall) -> None:
@@ -170,7 +175,7 @@ def order_not_followed(it: OnCall) -> None:
     ended = next(line["sentence"] for line in lines if " ends: " in line["sentence"])
     it.arrives("`switchover`", ended.partition(" ends: ")[2])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))
-    cast("RealCluster", it.site.cluster).node(it.standby).wake_entrances()
+    it.cluster.node(it.standby).wake_entrances()
 
 
 SCENES = {

@@ -50,21 +50,20 @@ Resources:
           Arn: !GetAtt Pager.Arn
           RoleArn: !GetAtt Role.Arn
           InputTransformer:
-            InputPathsMap: &Fields
+            InputPathsMap:
               key: $.detail.key
               cluster: $.detail.cluster_id
               sentence: $.detail.sentence
               why: $.detail.why
               command: $.detail.command
               runbook: $.detail.runbook
-            InputTemplate: !Sub
-              - &Trigger >-
-                {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
-                "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "${Severity}",
-                "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${RunbookUrl}#<runbook>"}}}
-              - Severity: critical
+            InputTemplate: !Sub >-
+              {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
+              "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "critical",
+              "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${RunbookUrl}#<runbook>"}}}
 
   AtRisk:
+    # The same but for the severity: CloudFormation knows no YAML aliases.
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
@@ -74,8 +73,17 @@ Resources:
           Arn: !GetAtt Pager.Arn
           RoleArn: !GetAtt Role.Arn
           InputTransformer:
-            InputPathsMap: *Fields
-            InputTemplate: !Sub [*Trigger, {Severity: warning}]
+            InputPathsMap:
+              key: $.detail.key
+              cluster: $.detail.cluster_id
+              sentence: $.detail.sentence
+              why: $.detail.why
+              command: $.detail.command
+              runbook: $.detail.runbook
+            InputTemplate: !Sub >-
+              {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
+              "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "warning",
+              "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${RunbookUrl}#<runbook>"}}}
 
   Ended:
     Type: AWS::Events::Rule

@@ -85,7 +85,6 @@ def delivered(sample: str, event: dict[str, Any]) -> list[dict[str, Any]]:
 def _filled(target: dict[str, Any]) -> dict[str, Any]:
     if "InputTransformer" not in target:
         return target
-    sub = target["InputTransformer"]["InputTemplate"]["Fn::Sub"]
-    text, own = (sub, {}) if isinstance(sub, str) else sub
-    template = re.sub(r"\$\{(.+?)\}", lambda found: (GIVEN | own)[found[1]], text)
+    text = target["InputTransformer"]["InputTemplate"]["Fn::Sub"]
+    template = re.sub(r"\$\{(.+?)\}", lambda found: GIVEN[found[1]], text)
     return {"InputTransformer": {**target["InputTransformer"], "InputTemplate": template}}

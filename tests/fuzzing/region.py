@@ -6,7 +6,7 @@ In front of it are the shipped handlers, and a fake EC2 that only notes what it 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
@@ -165,6 +165,9 @@ class Region:
     def clusters(self) -> frozenset[str]:
         """As the verb `list` asks for them."""
         return frozenset(OF_CLUSTER)
+
+    def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+        pass
 
     def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "R050: a sentence", ""),)[

@@ -186,7 +186,7 @@ def silence(context: Context, /, problem: str, days: int, end: bool, **asked: An
 @takes.reason_option
 @common
 def forget(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
-    """Remove a node that is gone for good."""
+    """Remove a node that has left permanently."""
     nodes = context.plane.ask("status", cluster=cluster)["nodes"]
     if any(node in (n["node"], n["instance"]) and n.get("silent") is False for n in nodes):
         context.confirm(f"{node} still reports, and cannot take over meanwhile. Go on?", yes=yes)

@@ -34,9 +34,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 JUDGE = Judge(POLICY, lambda: NOW)
-BANNED = {"could_run": False, "next_node": "", "why_not": "constraint cli-ban-eip keeps eip off"}
-FAILED = {**BANNED, "why_not": "app has failed (fail count 1)"}
-DISABLED = {**BANNED, "why_not": "target-role of eip is Stopped"}
+BANNED: dict[str, Any] = {
+    "could_run": False,
+    "next_node": "",
+    "why_not": "constraint cli-ban-eip keeps eip off",
+}
+FAILED: dict[str, Any] = {**BANNED, "why_not": "app has failed (fail count 1)"}
+DISABLED: dict[str, Any] = {**BANNED, "why_not": "target-role of eip is Stopped"}
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PAUSED = {"paused_until_ms": NOW + 60_000}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import boto3
 import pytest
@@ -87,7 +88,7 @@ class TestDoctor:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
         local.settle_on_n1(cluster)
-        refusal = {"code": "UnauthorizedOperation", "status": 403}
+        refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
         aws.faults.set("error", principal="local", operation="AssociateAddress", **refusal)
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))

@@ -90,7 +90,7 @@ def ill() -> list[Read]:
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
     order = Order("ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6)
-    banned = {
+    banned: dict[str, Any] = {
         "could_run": False,
         "next_node": "",
         "why_not": "constraint cli-ban-eip keeps eip off",

@@ -94,7 +94,7 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         if address.order and address.order.target == node.instance_id:
             raise RefusedError(f"order {address.order.id} is to move {it} to {node.name}")
     who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
-    sentence = f"{who} is forgotten; if its agent still reports, it registers anew"
+    sentence = f"{who} is forgotten; if its agent still reports, it registers again"
     line = narrating.line(snapshot, None, now, f"forget: {sentence}{author}")
     after = unless_lost(arbiter.store.forget(snapshot, (node.instance_id,), line))
     after = arbiter.outbox.tell(after, after.waiting)
