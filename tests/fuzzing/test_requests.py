@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 VERBS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume"),
-        *("move", "history", "plan", "doctor", "reboot", "", None, 7),
+        *("move", "history", "plan", "doctor", "silence", "reboot", "", None, 7),
     ]
 )
 
@@ -33,6 +33,8 @@ REQUESTS = st.fixed_dictionaries(
         "order": st.sampled_from(["ops-1", "ops-2", "", 7]),
         "by": st.sampled_from(["alice", "", "x" * 121, "a\nb", None]),
         "reason": st.sampled_from(["a drill", "", 7]),
+        "problem": st.sampled_from(["web/pause", "other/pause", "web/../x", "x" * 2000, "", 7]),
+        "end": st.sampled_from([True, False, "yes"]),
         "dryrun": st.booleans(),
     },
 )
