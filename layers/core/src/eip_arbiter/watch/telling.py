@@ -68,7 +68,9 @@ def _present(before: Episode | None, problem: Problem, now_ms: int, *, is_asked:
     # The gap of a switchover is no trouble that repeats.
     begins = (before is None or before.gone_ms > 0) and not (problem.cause or is_asked)
     episode = replace(before or Episode(problem), problem=problem, gone_ms=0)
-    episode = replace(episode, times=episode.times + begins)
+    # As a consequence it keeps no old count alive.
+    times = 0 if problem.cause and not episode.told else episode.times + begins
+    episode = replace(episode, times=times)
     if problem.silenced_until_ms and episode.told:
         said = f"Silenced until {clock(problem.silenced_until_ms)}, not over: {problem.sentence}"
         return replace(episode, told=""), _event(PROBLEM_ENDED, episode, now_ms, sentence=said)
