@@ -161,9 +161,9 @@ def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
     done = terminal.run("\n".join(block.text for block in typed[1:]))
     assert done.returncode == 0, done.stdout + done.stderr + terminal.log.read_text()
     status, _, afterwards = done.stdout.partition("\nserved by n2 ")
-    assert status.startswith("web: ok\n"), done.stdout
+    assert status.startswith("web is ok: n1 serves it"), done.stdout
     assert re.search(r"\(eip\) +n1 ", status)
-    assert re.search(r"^ok +address +n2 holds ", afterwards, re.MULTILINE), done.stdout
+    assert re.search(r"^ok +address +n2 has ", afterwards, re.MULTILINE), done.stdout
     assert "R020" in afterwards, "the history names the rule by which it followed"
     assert "pipx install /" in terminal.log.read_text(), "the demo says how to get the command"
     assert changes(terminal.clone) == before, "nothing is left in the clone"
