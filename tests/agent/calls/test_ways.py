@@ -165,7 +165,7 @@ def test_where_the_first_way_is_dead_the_next_one_is_taken_in_the_same_call(
             Ways, "failed", lambda _self, way: order.sort(key=lambda each: each == way)
         )
         endpoint = Endpoint("dynamodb", "1.0", Settings(region="eu-central-1"), Keys(), Clock())
-        asked = {"ConsistentRead": True}
+        asked = {"ConsistentRead": True, "Key": {"sk": {"S": "state"}}}
         assert "Item" in endpoint.call("DynamoDB_20120810.GetItem", asked)
         assert order[0] == Way(node.url)
 
