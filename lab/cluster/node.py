@@ -265,10 +265,14 @@ class Node:
         """Start Corosync and, once it answers, Pacemaker; those that run already stay."""
         if not self.pids("corosync"):
             self.spawn(["corosync", "-f"], log="corosync.out")
-            deadline = time.monotonic() + _STACK_SECONDS
+            began = spawned_at = time.monotonic()
             while self.run(["corosync-cfgtool", "-s"], check=False).returncode != 0:
-                if time.monotonic() > deadline:
+                if time.monotonic() - began > _STACK_SECONDS:
                     raise ClusterError(f"{self.name}: Corosync does not answer")
+                # One that was started right after another was killed may have ended at once.
+                if time.monotonic() - spawned_at > _STACK_SECONDS / 6 and not self.pids("corosync"):
+                    self.spawn(["corosync", "-f"], log="corosync.out")
+                    spawned_at = time.monotonic()
                 time.sleep(0.2)
         if not self.pids("pacemakerd"):
             log = {"PCMK_logfile": "/var/log/pacemaker/pacemaker.log", "PCMK_logfacility": "none"}

@@ -203,11 +203,11 @@ def test_the_last_step_builds_the_classic_cluster_and_the_address_comes(classic:
         )
     assert said["n2"][-1] == f"{BEGINS}n1 sets the cluster up"
     assert said["n1"][-1].startswith(f"{BEGINS}the cluster runs")
+    # One look for both: while the second node joins, `crm_mon` may show nothing for a moment.
     cluster.wait_until(
-        lambda: cluster.started_on("eip") in {("n1",), ("n2",)}, "the resource runs once"
+        lambda: cluster.started_on("eip") == (classic.world.holder(),),
+        "the resource runs once, where the address is",
     )
-    (holder,) = cluster.started_on("eip")
-    assert classic.world.holder() == holder
     properties = cluster.pcs("n1", "property", "config")
     for wanted in ("stonith-enabled: false", "no-quorum-policy: ignore"):
         assert wanted in properties
