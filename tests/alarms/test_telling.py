@@ -207,3 +207,18 @@ def test_a_silenced_outage_covers_no_trouble_that_begins_later() -> None:
     for _ in range(3):
         web.look({"state": "stopped"}, {"pacemaker_state": "standby"})
     assert web.said == [("Began", NODE)]
+
+
+def test_an_outage_is_not_over_because_its_holder_is_forgotten() -> None:
+    web = Told()
+    web.lasts(3, "failed on both")
+    web.lasts(3, "failed on both", addresses={"eip": address(holder=None, interface_id="eni-9")})
+    assert [what for what, key in web.said if key == DOWN] == ["Began"]
+
+
+def test_a_consequence_keeps_no_old_count_alive() -> None:
+    web = Told()
+    for kind in ("standby banned", "standby banned", "failed on both", "standby banned"):
+        web.lasts(4, kind)
+        web.lasts(45)
+    assert [each.detail["times"] for _, each in web.news][-1] == 1

@@ -283,6 +283,13 @@ def test_a_spare_that_has_long_been_dead_is_no_excuse_for_a_ban() -> None:
     assert causes(of(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
 
 
+def test_the_outage_of_one_address_hides_no_dead_standby_of_another() -> None:
+    states = {"eip": ResourceState("started", 60_000), "db": ResourceState("failed", 60_000)}
+    both = {"eip": address(), "db": address(resource="db", public_ip="203.0.113.11")}
+    cluster = of(n1(resources=states), n2(ago_ms=60_000), addresses=both)
+    assert causes(cluster) == ["db/down", NODE_2]
+
+
 def named(name: str, cluster: Cluster) -> Read:
     assert isinstance(cluster.snapshot, Snapshot)
     return Read(name, replace(cluster.snapshot, cluster_id=name))
