@@ -6,6 +6,7 @@ happens if it is otherwise.
 
 from __future__ import annotations
 
+import dataclasses
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
@@ -33,3 +34,54 @@ def corrects(*names: str) -> Callable[[T], T]:
         return made
 
     return mark
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Times:
+    """How long AWS takes, in seconds, where somebody has published it (`docs/timing.md`)."""
+
+    associate_seconds: tuple[float, ...] = (1.0,)
+    """`AssociateAddress`: each call draws one of them."""
+    delivery_seconds: float = 0.08
+    """From `PutEvents` to a target."""
+
+
+PUBLISHED = Times()
+SCATTERED = Times(associate_seconds=(0.0,) * 5 + (1.0,) * 8 + (2.0, 2.0, 5.0, 10.0))
+"""All 17 public figures, whose median is the default."""
+INSTANT = Times((0.0,), 0.0)
+
+
+@dataclasses.dataclass(slots=True)
+class Guesses:
+    """What AWS's documentation leaves open or says in two ways. Tests run each of them both ways.
+
+    Set them on `EmbeddedAws.guesses`, at any time; `docs/fidelity.md` has a row for each.
+    """
+
+    launch_template_tags_interfaces: bool = False
+    """CloudFormation hands a launch template's tags on to the interface of an instance."""
+    by_instance_checks_interface: bool = False
+    """`AssociateAddress` by instance id needs the permission for the interface too."""
+    by_interface_checks_instance: bool = False
+    """`AssociateAddress` by interface id needs the permission for its instance too."""
+    dry_runs_are_slow: bool = False
+    """A dry run of `AssociateAddress` takes as long as the call."""
+    dry_runs_look_up: bool = False
+    """A dry run of EC2 notices that its interface or instance does not exist."""
+    unknown_instances_are_left_out: bool = False
+    """`DescribeInstances` answers an unknown id with an empty list, not with an error."""
+    terminated_instances_keep_addresses: bool = False
+    """A terminated instance is still described with its interface and its Elastic IP."""
+    gone_associations_are_no_error: bool = False
+    """`DisassociateAddress` of an association that is gone succeeds, as its page says."""
+    routes_work_late: bool = False
+    """Packets follow a changed route only `other_readings.ROUTE_SECONDS` after the call."""
+    credentials_name_their_instance: bool = True
+    """IAM has `ec2:SourceInstanceARN` for a node's calls. Without it, no node may report."""
+    url_lets_nodes_in: bool = True
+    """The two permissions of the nodes' policy are enough to call the function's URL."""
+    url_names_the_instance: bool = True
+    """The `userArn` of a request to the URL ends in the id of the instance that signed it."""
+    widgets_carry_forms: bool = True
+    """A dashboard's request has the hidden fields of the page that the widget shows."""
