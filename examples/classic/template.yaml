@@ -41,6 +41,16 @@ Parameters:
     Type: String
     Default: t4g.micro
     Description: The nodes' type; Corosync, Pacemaker and the agent take about 250 MB
+  FirstZone:
+    Type: String
+    Default: ""
+    Description: >-
+      The first node's Availability Zone, such as eu-central-1a. With both zones empty, the stack takes
+      the first two that offer the instance type
+  SecondZone:
+    Type: String
+    Default: ""
+    Description: The second node's Availability Zone
   FirstNodeAddress:
     Type: String
     Default: 10.0.0.10
@@ -75,13 +85,101 @@ Parameters:
       An overlay address for clients in the VPC, such as 10.99.0.10, with two subnets for them; empty for
       none. The arbiter's stack needs OverlayAddresses=yes. A change of this parameter asks for new nodes
 
+Rules:
+  BothZonesOrNone:
+    Assertions:
+      - Assert: !Or
+          - !And [!Equals [!Ref FirstZone, ""], !Equals [!Ref SecondZone, ""]]
+          - !And [!Not [!Equals [!Ref FirstZone, ""]], !Not [!Equals [!Ref SecondZone, ""]]]
+        AssertDescription: Only one zone is set. Set both FirstZone and SecondZone, or neither
+
 Conditions:
+  FindsZones: !Equals [!Ref FirstZone, ""]
   HasKey: !Not [!Equals [!Ref KeyName, ""]]
   HasOverlay: !Not [!Equals [!Ref OverlayAddress, ""]]
   HasEndpoints: !Equals [!Ref PrivateEndpoints, "yes"]
   HasSystemsManager: !Equals [!Ref SystemsManager, "yes"]
 
 Resources:
+  Zones:
+    # Some zones lack the instance type, and a zone's name differs from account to account. A template
+    # cannot ask EC2, so a function does.
+    Type: AWS::CloudFormation::CustomResource
+    Condition: FindsZones
+    Properties:
+      ServiceToken: !GetAtt ZoneFinder.Arn
+      ServiceTimeout: 300
+      InstanceType: !Ref InstanceType
+
+  ZoneFinder:
+    Type: AWS::Lambda::Function
+    Condition: FindsZones
+    Properties:
+      Description: Finds two zones that offer the nodes' instance type, when the stack is created
+      Runtime: python3.13
+      Handler: index.handler
+      MemorySize: 512
+      Timeout: 60
+      Role: !GetAtt ZoneFinderRole.Arn
+      Code:
+        ZipFile: |
+          import json
+          import urllib.request
+
+          import boto3
+          from botocore.config import Config
+
+
+          def find(instance_type):
+              # Gives up in time to answer.
+              limits = Config(connect_timeout=5, read_timeout=8, retries={"total_max_attempts": 3})
+              ec2 = boto3.client("ec2", config=limits)
+              pages = ec2.get_paginator("describe_instance_type_offerings").paginate(
+                  LocationType="availability-zone",
+                  Filters=[{"Name": "instance-type", "Values": [instance_type]}],
+              )
+              found = pages.search("InstanceTypeOfferings[].Location")
+              # The name of a Local Zone is longer.
+              zones = sorted(zone for zone in found if zone[:-1] == ec2.meta.region_name)
+              if len(zones) < 2:
+                  raise LookupError(f"Fewer than two zones offer {instance_type}")
+              return ",".join(zones[:2])
+
+
+          def handler(event, _context):
+              answer = {key: event[key] for key in ("StackId", "RequestId", "LogicalResourceId")}
+              try:
+                  # The id is the answer, so an update keeps it: other zones would replace the nodes.
+                  zones = event.get("PhysicalResourceId") or find(event["ResourceProperties"]["InstanceType"])
+                  data = dict(zip(("First", "Second"), zones.split(",")))
+                  answer.update(Status="SUCCESS", PhysicalResourceId=zones, Data=data)
+              except Exception as error:
+                  reason = f"{str(error)[:300]}. Set InstanceType, or FirstZone and SecondZone."
+                  answer.update(Status="FAILED", PhysicalResourceId="none", Reason=reason)
+              body, headers = json.dumps(answer).encode(), {"Content-Type": ""}
+              request = urllib.request.Request(event["ResponseURL"], body, headers, method="PUT")
+              urllib.request.urlopen(request, timeout=10).close()
+
+  ZoneFinderRole:
+    # It may not write logs: Lambda would create a log group that outlives the stack.
+    Type: AWS::IAM::Role
+    Condition: FindsZones
+    Properties:
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Principal: {Service: lambda.amazonaws.com}
+            Action: sts:AssumeRole
+      Policies:
+        - PolicyName: offerings
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: ec2:DescribeInstanceTypeOfferings
+                Resource: "*"
+
   Network:
     Type: AWS::EC2::VPC
     Properties:
@@ -147,7 +245,7 @@ Resources:
       CidrBlock: 10.0.0.0/24
       Ipv6CidrBlock: !Select [0, !Cidr [!Select [0, !GetAtt Network.Ipv6CidrBlocks], 2, 64]]
       AssignIpv6AddressOnCreation: true
-      AvailabilityZone: !Select [0, !GetAZs ""]
+      AvailabilityZone: !If [FindsZones, !GetAtt Zones.First, !Ref FirstZone]
       # For the first boot, which fetches packages from hosts without IPv6, and for SSH.
       MapPublicIpOnLaunch: true
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}"}]
@@ -160,7 +258,7 @@ Resources:
       CidrBlock: 10.0.1.0/24
       Ipv6CidrBlock: !Select [1, !Cidr [!Select [0, !GetAtt Network.Ipv6CidrBlocks], 2, 64]]
       AssignIpv6AddressOnCreation: true
-      AvailabilityZone: !Select [1, !GetAZs ""]
+      AvailabilityZone: !If [FindsZones, !GetAtt Zones.Second, !Ref SecondZone]
       MapPublicIpOnLaunch: true
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}"}]
 
@@ -182,7 +280,7 @@ Resources:
     Properties:
       VpcId: !Ref Network
       CidrBlock: 10.0.2.0/24
-      AvailabilityZone: !Select [0, !GetAZs ""]
+      AvailabilityZone: !If [FindsZones, !GetAtt Zones.First, !Ref FirstZone]
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}-clients"}]
 
   FirstClientRoutes:
@@ -208,7 +306,7 @@ Resources:
     Properties:
       VpcId: !Ref Network
       CidrBlock: 10.0.3.0/24
-      AvailabilityZone: !Select [1, !GetAZs ""]
+      AvailabilityZone: !If [FindsZones, !GetAtt Zones.Second, !Ref SecondZone]
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}-clients"}]
 
   SecondClientRoutes:

@@ -19,6 +19,7 @@ from moto.ec2.models.instances import Instance, InstanceBackend
 from moto.ec2.responses.elastic_ip_addresses import ElasticIPAddresses
 from moto.ec2.utils import random_eip_association_id
 
+from lab.embedded import offerings
 from lab.embedded.fidelity import corrects
 from lab.embedded.late_word import LateWord
 
@@ -82,6 +83,7 @@ def install(listener: Listener | None) -> None:
     _listener = listener or _SILENT
     _numbers = itertools.count()
     _late_word = LateWord()
+    offerings.install()
     models: Any = eip_models
     models.random_ip = _documentation_ip
     ElasticIPAddresses.associate_address = _associate_response  # type: ignore[method-assign]

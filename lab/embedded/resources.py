@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from lab.embedded import custom
 from lab.embedded.alarms import UnsupportedAlarmError
 from lab.embedded.ec2_resources import EC2_MAKERS
 from lab.embedded.intrinsics import TemplateError
@@ -245,6 +246,7 @@ def _event_invoke_config(order: Order) -> Result:
 
 MAKERS: dict[str, Callable[[Order], Result]] = {
     **EC2_MAKERS,
+    custom.TYPE: custom.make,
     "AWS::CloudWatch::Alarm": _alarm,
     "AWS::CloudWatch::Dashboard": _dashboard,
     "AWS::DynamoDB::Table": _table,

@@ -8,6 +8,10 @@ breaks on common references. Here every type is made by a function of `resources
 from __future__ import annotations
 
 import dataclasses
+import shutil
+import tempfile
+import weakref
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import ClientError, ParamValidationError
@@ -20,7 +24,6 @@ from lab.embedded.translate import translate
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from pathlib import Path
 
     from lab.embedded.translate import Translation
 
@@ -160,6 +163,11 @@ class Stack:
 
     def code_of(self, properties: Mapping[str, Any]) -> tuple[Path, tuple[Path, ...]]:
         """Return a function's code folder and its layers' folders."""
+        if "ZipFile" in properties["Code"]:
+            folder = Path(tempfile.mkdtemp(prefix="inline-code-"))
+            weakref.finalize(self._site.functions, shutil.rmtree, folder, ignore_errors=True)
+            (folder / "index.py").write_text(properties["Code"]["ZipFile"])
+            return folder, ()
         keys = {
             made.ref: made.properties["Content"]["S3Key"]
             for made in self.resources.values()
