@@ -7,7 +7,7 @@ from typing import Any
 
 import boto3
 from eip_arbiter.assembly import assemble
-from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_LOOK_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
@@ -19,19 +19,20 @@ from eip_arbiter.settings import read_settings
 
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
 dynamodb = boto3.client("dynamodb", config=DYNAMODB_CONFIG)
+ec2 = boto3.client("ec2", config=EC2_CONFIG)
 arbiter = assemble(
     os.environ,
     dynamodb=dynamodb,
-    ec2=boto3.client("ec2", config=EC2_CONFIG),
+    ec2=ec2,
     events=boto3.client("events", config=EVENTS_CONFIG),
     telemetry=telemetry,
 )
-settings, looks = read_settings(os.environ), boto3.client("ec2", config=EC2_LOOK_CONFIG)
+settings = read_settings(os.environ)
 inspection = Inspection(
     arbiter=arbiter,
     reader=DynamoDbFleet(dynamodb, settings.table_name),
-    looks=ec2_of(settings, looks, config=EC2_LOOK_CONFIG),
-    region=looks.meta.region_name,
+    looks=ec2_of(settings, ec2, config=EC2_CONFIG),
+    region=ec2.meta.region_name,
     options=settings.options,
 )
 

@@ -30,6 +30,7 @@ from eip_arbiter.widget.board import Board
 from silent import Silent
 
 from lab.embedded.cloud import EmbeddedAws
+from lab.embedded.fidelity import INSTANT
 from lab.embedded.world import World
 
 if TYPE_CHECKING:
@@ -49,6 +50,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
         ROOT / "template.yaml",
         work_dir=work_dir,
         async_retry_seconds=(0.05, 0.05),
+        times=INSTANT,
         minute_seconds=0,  # the watch looks when a test says so
     ) as aws:
         yield aws
@@ -102,9 +104,9 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 @pytest.fixture
 def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
     settings = read_settings(aws.functions.get("Operate").spec.environment)
-    looks = client(aws, "ec2", EC2_LOOK_CONFIG)
+    looks = client(aws, "ec2", EC2_CONFIG)
     reader = DynamoDbFleet(local.dynamodb, settings.table_name)
-    ec2 = ec2_of(settings, looks, config=EC2_LOOK_CONFIG)
+    ec2 = ec2_of(settings, looks, config=EC2_CONFIG)
     return Inspection(local.arbiter, reader, ec2, looks.meta.region_name)
 
 

@@ -95,7 +95,7 @@ class _Region:
         self.where: str | None = None
 
     def associate(
-        self, _allocation: str, interface: str, _ip: str, *, take: bool = True, told: bool = False
+        self, _allocation: str, interface: str, *_place: str, take: bool = True, told: bool = False
     ) -> str:
         assert (take, told) == (True, False), "no move lasts so long here"
         self.where = interface

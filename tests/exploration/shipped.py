@@ -175,6 +175,7 @@ class _Ports:
         _allocation_id: str,
         interface_id: str,
         _private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
@@ -185,7 +186,7 @@ class _Ports:
         self._answer(Call("associate", self._rule, interface=interface))
         return "eipassoc-1"
 
-    def dry_run(self, allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+    def dry_run(self, allocation_id: str, *_place: str) -> str | None:
         raise UnaskedError(allocation_id)
 
     def disassociate(self, association_id: str) -> None:

@@ -65,6 +65,7 @@ class FakeEc2:
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
@@ -103,7 +104,7 @@ class FakeEc2:
             }
         )
 
-    def dry_run(self, _allocation_id: str, interface_id: str, _private_ip: str) -> str | None:
+    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
         return "UnauthorizedOperation" if interface_id.endswith("2") else None
 
     def siblings(self, _cluster_id: str, _nodes: object) -> set[str]:

@@ -241,6 +241,7 @@ class ElasticIpPort(_Steps):
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,  # noqa: ARG002 - one call does all of it

@@ -108,6 +108,7 @@ class CountedEc2(ElasticIpPort):
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
@@ -120,7 +121,7 @@ class CountedEc2(ElasticIpPort):
             raise MoveFailedError("RequestLimitExceeded", "throttled once", refused=True)
         return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002
+    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
         """Why EC2 would refuse."""
         self._come(DRY_RUN_SECONDS)
         if self._region.weather.strikes("ec2_error"):
@@ -239,12 +240,12 @@ class Preflight(CountedEc2):
         if self._region.weather.strikes("ec2_error"):
             raise MoveFailedError("RequestLimitExceeded", "throttled")
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+    def dry_run(self, allocation_id: str, interface_id: str, *place: str) -> str | None:
         """Why EC2 would refuse."""
         if not self.knows(allocation_id):
             others = Kinds(*self._region.surveyed_kinds)
-            return others.dry_run(allocation_id, interface_id, private_ip)
-        return super().dry_run(allocation_id, interface_id, private_ip)
+            return others.dry_run(allocation_id, interface_id, *place)
+        return super().dry_run(allocation_id, interface_id, *place)
 
 
 class WatchMemory:

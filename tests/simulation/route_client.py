@@ -186,6 +186,7 @@ class NotedRoutes(Ec2Routes):
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,

@@ -186,6 +186,24 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
     wait_until(lambda: by_bus == [1, 3, 4, 5], "EventBridge has to do")
 
 
+def test_a_calm_report_does_not_wait_for_a_url_that_is_busy_with_a_move() -> None:
+    by_bus, moved = list[int](), threading.Event()
+
+    def call(given: NodeReport) -> None:
+        if given.seq > 1:
+            moved.wait(60)
+
+    second = Publisher(call, Outcome("Calling", print))
+    publisher = Publisher(lambda given: by_bus.append(given.seq), Outcome("Putting", print), second)
+    publisher.start()
+    second.start()
+    publisher.offer(dataclasses.replace(report(), seq=1), repeated=True)
+    wait_until(lambda: second.is_well and by_bus == [1], "the URL answers")
+    publisher.offer(dataclasses.replace(report(), seq=3), repeated=True)
+    wait_until(lambda: by_bus == [1, 3], "EventBridge takes it")
+    moved.set()
+
+
 def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() -> None:
     by_bus: list[int] = []
     by_url: list[int] = []
@@ -211,7 +229,7 @@ def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() 
     wait_until(lambda: (by_bus, by_url) == ([1], [1]), "nobody knows yet whether the URL answers")
     for seq in (2, 3, 4):
         is_calm(seq)
-        assert publisher.wait_sent(seq, 5)
+        wait_until(lambda: publisher.sent_count == seq, "it is sent")  # noqa: B023 - it waits here
     assert (by_bus, by_url) == ([1, 2, 4], [1, 3])
     is_down.set()
     is_calm(5)

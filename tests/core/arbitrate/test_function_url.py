@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.observed import lines, metrics
-from eip_agent.calls.aws import Clock, Credentials, Endpoint
+from eip_agent.calls.aws import FUNCTION_SECONDS, Clock, Credentials, Endpoint
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.exchange import Exchange, status_in
 from eip_agent.settings import Settings
@@ -31,7 +31,7 @@ class Keys:
 
 def settings(cluster: Cluster) -> Settings:
     url = cluster.aws.outputs["FunctionUrl"]
-    return Settings(region=cluster.aws.region, function_url=url, read_seconds=9)
+    return Settings(region=cluster.aws.region, function_url=url)
 
 
 def call(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[str, Any]:
@@ -66,6 +66,19 @@ def test_a_claim_is_answered_with_its_grant_while_eventbridge_is_dead(cluster: C
     address = tell(cluster, cluster.claims("n2", lost=())).addresses["eip"]
     assert (address.holder, address.phase) == (cluster.instance("n2"), "settled")
     assert cluster.world.holder() == "n2"
+
+
+def test_the_node_waits_for_the_answer_as_long_as_the_function_may_wait_for_ec2(
+    cluster: Cluster,
+) -> None:
+    assert (
+        int(cluster.aws.stack.resources["ArbitrateUrgent"].properties["Timeout"])
+        == FUNCTION_SECONDS
+    )
+    cluster.settle_on_n1()
+    cluster.aws.faults.set("slow", operation="AssociateAddress", seconds=2)
+    tell(cluster, cluster.report("n1", cause="release", for_ms=0))
+    assert tell(cluster, cluster.claims("n2", lost=())).addresses["eip"].phase == "settled"
 
 
 def test_a_report_that_came_by_eventbridge_before_is_answered_too(cluster: Cluster) -> None:

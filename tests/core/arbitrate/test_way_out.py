@@ -12,7 +12,7 @@ from eip_arbiter.arbitrate.moving import WAY_OUT_MS, Mover
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_FREE, Association, MoveFailedError
+from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, MoveFailedError
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -41,6 +41,7 @@ class Ec2:
         _allocation_id: str,
         interface_id: str,
         _private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
@@ -72,6 +73,17 @@ def test_after_a_minute_it_is_taken_off_by_its_recorded_association() -> None:
     ec2 = Ec2()
     assert move(ec2, MOVED, WAY_OUT_MS) == "eipassoc-2"
     assert ec2.calls == ["off eipassoc-1", f"to {NODE.interface_id} if it is free"]
+
+
+def test_an_old_interface_without_the_tag_is_not_held_against_the_new_node() -> None:
+    class Untagged(Ec2):
+        def disassociate(self, association_id: str) -> None:
+            raise MoveFailedError(NOT_ALLOWED, association_id, refused=True)
+
+    ec2 = Untagged()
+    with pytest.raises(MoveFailedError, match="not now"):
+        move(ec2, MOVED, WAY_OUT_MS)
+    assert ec2.calls == [f"to {NODE.interface_id}"]
 
 
 def test_a_node_with_an_elastic_ip_of_its_own_gets_it_all_the_same() -> None:
@@ -140,6 +152,7 @@ class Outage:
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
@@ -223,6 +236,7 @@ class Unanswered(Outage):
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        _instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,

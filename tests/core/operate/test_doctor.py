@@ -10,11 +10,11 @@ import boto3
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.aws.clients import EC2_LOOK_CONFIG
+from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.operate.checkup import ASKING_MS
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_LOOK_READ_SECONDS
+from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -141,7 +141,7 @@ class TestWithoutEc2:
             endpoint_url="http://127.0.0.1:1",
             aws_access_key_id="nobody",
             aws_secret_access_key="nothing",
-            config=EC2_LOOK_CONFIG,
+            config=EC2_CONFIG,
         )
         answer = replace(inspection, looks=Ec2(nowhere)).doctor({"cluster": cluster.id})
         assert answer["sentence"] == "EC2 did not answer all questions: EndpointConnectionError."
@@ -149,8 +149,9 @@ class TestWithoutEc2:
     def test_no_call_begins_that_could_outlast_the_function(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
-        call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_LOOK_READ_SECONDS)
-        assert local.arbiter.policy.function_timeout_ms - 1_000 > ASKING_MS + call_ms
+        call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
+        seconds = cluster.aws.stack.resources["Operate"].properties["Timeout"]
+        assert 1000 * int(seconds) > ASKING_MS + 2 * call_ms, "a dry run by each name"
         self.well(cluster)
         times = iter((0,))
 

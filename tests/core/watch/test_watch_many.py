@@ -14,7 +14,7 @@ from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.looks import Ec2Word
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
-from eip_arbiter.watch.watching import IN_TURN, STUCK_MS, _in_turn, _is_moving
+from eip_arbiter.watch.watching import DRY_MS, IN_TURN, STUCK_MS, _in_turn, _is_moving
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -54,7 +54,7 @@ class Ec2:
     def __init__(self, code: str = "UnauthorizedOperation") -> None:
         self.code, self.asked = code, 0
 
-    def dry_run(self, _allocation_id: str, _interface_id: str, _private_ip: str) -> str | None:
+    def dry_run(self, *_place: str) -> str | None:
         self.asked += 1
         return self.code
 
@@ -74,6 +74,23 @@ def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     for _ in range(2):
         assert throttled.look(case, found, word) == word
     assert throttled.ec2.asked == 1  # type: ignore[attr-defined]
+
+
+def test_no_dry_run_begins_late_in_a_run_since_one_may_take_seconds(
+    watched: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watched.calm()
+    ec2, instances = Ec2(), watched.watch.preflight.instances
+
+    def slowly() -> Any:
+        watched.local.now_ms += DRY_MS
+        watched.calm()
+        return instances()
+
+    monkeypatch.setattr(watched.watch.preflight, "dry_run", ec2.dry_run)
+    watched.look(1)
+    monkeypatch.setattr(watched.watch.preflight, "instances", slowly)
+    assert (watched.look(1)["clusters"], ec2.asked) == (1, 1)
 
 
 def test_clusters_are_read_together_and_their_list_outgrows_one_item(

@@ -15,18 +15,23 @@ class FloatingIps(Protocol):
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        instance_id: str = "",
+        /,
         *,
         take: bool = True,
         told: bool = False,
     ) -> str:
         """Puts the address there; returns the association id.
 
+        `instance_id`: as `Node.sole_instance`, another name for the same place.
         `take`: from wherever it is. Else EC2 refuses it where the address is anywhere by then.
         `told`: what EC2's descriptions show to be done was done under this grant.
         """
         ...
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
+    ) -> str | None:
         """The code with which EC2 would refuse `associate`, or None."""
         ...
 

@@ -89,7 +89,9 @@ class Preflight(Protocol):
         """The cluster and the facts of all tagged instances, by instance id."""
         ...
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
+    ) -> str | None:
         """Why EC2 would refuse to associate the address there, or None."""
         ...
 

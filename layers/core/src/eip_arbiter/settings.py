@@ -19,7 +19,6 @@ made again once, after a pause, and only if it failed so soon that both fit into
 `EC2_AGAIN_SECONDS`; the same call from the same grant does no harm if EC2 did it already."""
 EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
 """The longest that one EC2 call of a move can take, made again or not."""
-EC2_LOOK_READ_SECONDS = 2
 
 _NAME, _NUMBER = (".+", "a name"), ("0*[1-9][0-9]*", "a whole number above 0")
 _FORMS = {

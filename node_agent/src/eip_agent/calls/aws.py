@@ -1,8 +1,8 @@
 """One AWS service, or a function's URL, spoken to in JSON and signed by hand.
 
 Signature Version 4 for a POST without a query, as AWS's guide describes it; the tests compare it
-with botocore's signer. Where one way to the service is dead the next one is tried; no other retry
-and no waiting lives here.
+with botocore's signer. Where one way to the service is dead, or the dual-stack name refuses, the
+other way is tried; no other retry and no waiting lives here.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
+import socket
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ from eip_agent.calls.ways import Way, Ways
 from eip_agent.settings import Settings
 
 THROTTLED = ("Throttl", "TooManyRequests", "ProvisionedThroughputExceeded", "RequestLimitExceeded")
+FUNCTION_SECONDS = 9
+"""The function behind the URL answers once EC2 has moved the address; Lambda ends it after this."""
 _OK, _TOO_MANY, _SERVER_ERROR = 200, 429, 500
 
 
@@ -88,7 +91,8 @@ class Endpoint:
     ) -> None:
         self._ways = Ways(service, settings)
         self._channels: dict[Way, Channel] = {}
-        self._seconds = settings.connect_seconds, settings.read_seconds
+        read_seconds = settings.read_seconds + (0 if version else FUNCTION_SECONDS)
+        self._seconds = settings.connect_seconds, read_seconds
         self._service, self._version, self._region = service, version, settings.region
         self._keyring, self._clock = keyring, clock
 
@@ -100,15 +104,29 @@ class Endpoint:
         """
         body = json.dumps(request).encode()
         keys = self._keyring.current()
-        for way in (ways := self._ways.order()):
-            channel = self._channel(way)
-            try:
-                status, answer = self._ask(channel, keys, target, body)
-                break
-            except ExchangeError as error:
-                self._ways.failed(way)
-                if error.kind not in NO_WAY or way == ways[-1]:
-                    raise
+        first, *others = self._ways.order()
+        try:
+            return self._call_by(first, keys, target, body)
+        except ExchangeError as error:
+            # AWS's guide says in one place that PutEvents fails by the dual-stack name.
+            by_name = first.family == socket.AF_INET6 and error.kind in ("refused", "http")
+            if not others or not (by_name or error.kind in NO_WAY):
+                raise
+            refusal = error if by_name else None
+        try:
+            answer = self._call_by(others[0], keys, target, body)
+        except ExchangeError as error:
+            raise (refusal or error) from error.__cause__
+        self._ways.failed(first)
+        return answer
+
+    def _call_by(self, way: Way, keys: Credentials, target: str, body: bytes) -> dict[str, Any]:
+        channel = self._channel(way)
+        try:
+            status, answer = self._ask(channel, keys, target, body)
+        except ExchangeError:
+            self._ways.failed(way)
+            raise
         # A refusal tells the time as well: a request that is signed minutes off is refused.
         self._clock.heard(channel.server_date)
         try:

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 _CHANCE_SECONDS = 0.15
 """How long the URL may take before EventBridge gets an urgent report too. A copy costs invocations
 and refused writes at the very time when the address is to move."""
+_CALM_CHANCE_SECONDS = 1.5
+"""The same for a calm report. The URL's call itself may last as long as a move."""
 
 
 class Publisher(threading.Thread):
@@ -46,8 +48,8 @@ class Publisher(threading.Thread):
         self.newest = (0, -1)
         """The number of the newest report that was handed over."""
 
-        self._gives_way = False
-        """Whether the other way has the first chance with the next report."""
+        self._gives_way_until = 0.0
+        """Until when the other way has the first chance with the next report; 0 for none."""
 
         self._sent: Callable[[NodeReport], None] = self._note_sent
         if second is not None:
@@ -61,23 +63,25 @@ class Publisher(threading.Thread):
         """Hands over the newest report and returns at once; a repeated one tells no news."""
         is_well = self.second is not None and self.second.is_well
         its_turn = repeated and not urgent and report.seq % 2 == 1
-        if not (its_turn and is_well):
-            self._hand_over(report, gives_way=urgent and is_well)
+        chance = _CHANCE_SECONDS if urgent else _CALM_CHANCE_SECONDS if its_turn else 0.0
+        self._hand_over(report, chance if is_well else 0.0)
         if urgent or its_turn:
             self.offer_second(report)
 
-    def _hand_over(self, report: NodeReport, *, gives_way: bool = False) -> None:
+    def _hand_over(self, report: NodeReport, chance_seconds: float = 0.0) -> None:
         with self._changed:
+            until = time.monotonic() + chance_seconds if chance_seconds else 0.0
+            # A report that takes the place of one that waits does not begin the wait again.
+            self._gives_way_until = min(until, self._gives_way_until) if self._next else until
             # What the other way could not send may come after newer news.
             if _number(report) > self.newest:
                 self._next, self.newest = report, _number(report)
-            self._gives_way = gives_way
             self._changed.notify_all()
 
     def _is_done(self) -> bool:
         """Whether AWS took the next report by the other way, which had the first chance."""
         return bool(
-            self._gives_way
+            self._gives_way_until
             and self._next
             and self.taken
             and _number(self.taken[0]) >= _number(self._next)
@@ -99,7 +103,7 @@ class Publisher(threading.Thread):
         It is sent by both ways at once: EventBridge takes it sooner than the URL answers.
         """
         with self._changed:
-            self._gives_way = False
+            self._gives_way_until = 0.0
             self._changed.notify_all()
             return self._changed.wait_for(lambda: self._sent_seq >= seq, seconds)
 
@@ -108,9 +112,8 @@ class Publisher(threading.Thread):
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._next is not None)
-                self._changed.wait_for(
-                    lambda: not self._gives_way or self._is_done(), _CHANCE_SECONDS
-                )
+                while not self._is_done() and self._gives_way_until > time.monotonic():
+                    self._changed.wait(self._gives_way_until - time.monotonic())
                 report = None if self._is_done() else self._next
                 self._next = None
             if report is None:

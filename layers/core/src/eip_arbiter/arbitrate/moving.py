@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_FREE, Association, MoveFailedError
+from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, MoveFailedError
 
 TELLING_MS = 500
 """What is kept of the function's time for its line in the log."""
@@ -90,26 +90,31 @@ class Mover:
         is_elsewhere = (
             is_elastic and address.association_id and address.interface_id != interface_id
         )
-        if could_not and is_elsewhere and lasts_ms // self.policy.move_ms % 2 == 0:
-            self.floating_ips.disassociate(address.association_id or "")
-            self._check_time_left(address)
+        place = address.allocation_id, interface_id, private_ip, node.sole_instance
+        is_its_turn = lasts_ms // self.policy.move_ms % 2 == 0
+        if could_not and is_elsewhere and is_its_turn and self._take_off(address):
+            take = node.would_lose(address.private_ip_index) is not None
             try:
-                return self.floating_ips.associate(
-                    address.allocation_id,
-                    interface_id,
-                    private_ip,
-                    take=node.would_lose(address.private_ip_index) is not None,
-                    told=True,
-                )
+                return self.floating_ips.associate(*place, take=take, told=True)
             except MoveFailedError as error:
                 # It may be with this very node, by an earlier call of this move that got no answer.
                 found = self._look(address) if error.code == NOT_FREE else None
                 if found and (found.interface_id, found.private_ip) == (interface_id, private_ip):
                     return found.association_id
                 raise
-        return self.floating_ips.associate(
-            address.allocation_id, interface_id, private_ip, told=lasts_ms >= TOLD_MS
-        )
+        return self.floating_ips.associate(*place, told=lasts_ms >= TOLD_MS)
+
+    def _take_off(self, address: Address) -> bool:
+        """False where the old interface has no tag: that says nothing against the new node."""
+        is_off = True
+        try:
+            self.floating_ips.disassociate(address.association_id or "")
+        except MoveFailedError as error:
+            if error.code != NOT_ALLOWED:
+                raise
+            is_off = False
+        self._check_time_left(address)
+        return is_off
 
     def _look(self, address: Address, after_ms: int = 0) -> Association | None:
         self._check_function_ends_after()

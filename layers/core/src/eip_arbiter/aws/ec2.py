@@ -52,7 +52,8 @@ class Ec2(Kinds):
             if error.code.startswith("InvalidInstanceID"):
                 return None
             raise
-        return node_of(answer["Reservations"][0]["Instances"][0])
+        # EC2 documents both for an instance that is not the account's: an error, and an empty list.
+        return next((node_of(each["Instances"][0]) for each in answer["Reservations"]), None)
 
     def addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """One call for each kind."""

@@ -2,12 +2,17 @@
 
 Disassociation goes by association id only: an old id cannot remove somebody's new association. An
 association is one call with AllowReassociation, so the address is never with nobody.
+
+EC2 knows an instance with one interface by either id, and asks IAM about the tags of what the call
+names. By the instance, the interface needs no tag. By the interface, an instance that lost its tag
+still gets the address. AWS promises neither, so where one is refused the other is tried.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.aws.ec2_calls import ask, once, refused
@@ -25,7 +30,8 @@ from eip_arbiter.aws.tags import (
     wrong_stack,
 )
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address
-from eip_arbiter.ports import Association, MoveFailedError, Tagged
+from eip_arbiter.ports import NOT_ALLOWED, THROTTLED, Association, MoveFailedError, Tagged
+from eip_arbiter.settings import EC2_AGAIN_SECONDS
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
@@ -37,6 +43,7 @@ class Ec2Addresses:
 
     def __init__(self, client: EC2Client, stack: str = "") -> None:
         self._client, self._stack = client, stack
+        self._refused_at: dict[str, float] = {}
 
     name = ELASTIC_IP
 
@@ -49,19 +56,42 @@ class Ec2Addresses:
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,  # noqa: ARG002 - one call does all of it
     ) -> str:
-        """One AssociateAddress; EC2 takes the address off its old interface by itself."""
-        answer = ask(
-            self._client.associate_address,
-            AllocationId=allocation_id,
-            NetworkInterfaceId=interface_id,
-            PrivateIpAddress=private_ip,
-            AllowReassociation=take,
-        )
-        return str(answer["AssociationId"])
+        """One AssociateAddress, or one by each name; EC2 takes the address off its old place."""
+        call = partial(self._call, allocation_id, private_ip, AllowReassociation=take)
+        again_until, errors = time.monotonic() + EC2_AGAIN_SECONDS, list[MoveFailedError]()
+        for name in self._names(interface_id, instance_id):
+            if errors and time.monotonic() > again_until:
+                if name in self._refused_at:
+                    break
+                text = f"no time is left to try by {name} after {errors[0]}"
+                raise MoveFailedError("DeadlineTooNear", text, refused=True)
+            try:
+                answer = call(name, once if errors else ask)
+            except MoveFailedError as error:
+                if not error.is_denial:
+                    raise
+                self._refused_at[name] = time.monotonic()
+                errors.append(error)
+                continue
+            self._refused_at.pop(name, None)
+            return str(answer["AssociationId"])
+        raise min(errors, key=lambda error: error.code == NOT_ALLOWED)
+
+    def _names(self, *ids: str) -> list[str]:
+        """By which ids to ask. What was refused last comes last, else the instance first."""
+        return sorted(filter(None, reversed(ids)), key=lambda i: self._refused_at.get(i, 0.0))
+
+    def _call(
+        self, allocation_id: str, private_ip: str, name: str, how: Callable[..., Any], **more: bool
+    ) -> Any:
+        by = {"InstanceId" if name.startswith("i-") else "NetworkInterfaceId": name}
+        place = {"AllocationId": allocation_id, "PrivateIpAddress": private_ip, **by}
+        return how(self._client.associate_address, **place, **more)
 
     def disassociate(self, association_id: str) -> None:
         """One DisassociateAddress; an association that is gone was removed before."""
@@ -77,15 +107,17 @@ class Ec2Addresses:
         answer = ask(self._client.describe_addresses, AllocationIds=[allocation_id])
         return _association(answer["Addresses"][0])
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
-        """One AssociateAddress with DryRun."""
-        return refused(
-            self._client.associate_address,
-            AllocationId=allocation_id,
-            NetworkInterfaceId=interface_id,
-            PrivateIpAddress=private_ip,
-            AllowReassociation=True,
-        )
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
+    ) -> str | None:
+        """One AssociateAddress with DryRun, or one by each name."""
+        code = None
+        for name in self._names(interface_id, instance_id):
+            code = self._call(allocation_id, private_ip, name, refused, AllowReassociation=True)
+            if code is None or code in THROTTLED:
+                break
+            self._refused_at[name] = time.monotonic()
+        return code
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """One DescribeAddresses by tag."""

@@ -30,7 +30,8 @@ def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
     """The cluster of an instance, "" without the tag, and its facts; None without an interface."""
     tags = as_map(instance.get("Tags", []))
     interfaces = instance.get("NetworkInterfaces", [])
-    if not interfaces:
+    # AWS does not say that a terminated instance is described without its interfaces.
+    if not interfaces or instance.get("State", {}).get("Name") == "terminated":
         return None
     interface = _interface(interfaces, tags.get(TAG_INTERFACE))
     given = {each["NetworkInterfaceId"] for each in interfaces}
@@ -41,6 +42,7 @@ def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         priority=whole(tags, TAG_PRIORITY),
         nofailover=is_true(tags, TAG_NOFAILOVER),
         takes_any=interface.get("SourceDestCheck") is False,
+        several_interfaces=len(interfaces) > 1,
         wrong_tags=wrong_of_instance(tags, given, interface["NetworkInterfaceId"]),
         own_elastic_ips={
             place["PrivateIpAddress"]: public_ip(place["Association"])

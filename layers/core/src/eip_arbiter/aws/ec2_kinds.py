@@ -41,13 +41,14 @@ class Kinds:
         allocation_id: str,
         interface_id: str,
         private_ip: str,
+        instance_id: str = "",
         *,
         take: bool = True,
         told: bool = False,
     ) -> str:
         """As `FloatingIps`."""
-        kind = self._of(allocation_id)
-        return kind.associate(allocation_id, interface_id, private_ip, take=take, told=told)
+        place = interface_id, private_ip, instance_id
+        return self._of(allocation_id).associate(allocation_id, *place, take=take, told=told)
 
     def disassociate(self, association_id: str) -> None:
         """As `FloatingIps`."""
@@ -57,9 +58,11 @@ class Kinds:
         """As `FloatingIps`."""
         return self._of(allocation_id).locate(allocation_id, after_ms)
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
+    ) -> str | None:
         """As `Kind`."""
-        return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip)
+        return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip, instance_id)
 
     def surveyed(self, cluster_id: str | None = None) -> Surveyed:
         """The tagged addresses of all kinds; of one cluster if it is named.

@@ -49,6 +49,7 @@ class Ec2Routes:
         allocation_id: str,
         interface_id: str,
         private_ip: str,  # noqa: ARG002 - a route leads to an interface
+        instance_id: str = "",  # noqa: ARG002 - and needs no permission for it
         *,
         take: bool = True,  # noqa: ARG002 - a route is never with nobody
         told: bool = False,
@@ -84,7 +85,7 @@ class Ec2Routes:
         place = Place.of(allocation_id)
         return where(place, self._seen(place))
 
-    def dry_run(self, allocation_id: str, interface_id: str, private_ip: str) -> str | None:  # noqa: ARG002 - as `associate`
+    def dry_run(self, allocation_id: str, interface_id: str, *_place: str) -> str | None:
         """One ReplaceRoute with DryRun for each table, all side by side."""
         place = Place.of(allocation_id)
 

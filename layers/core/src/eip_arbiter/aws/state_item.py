@@ -58,6 +58,7 @@ NODE = Codec(
     own_elastic_ips=key.OWN_ELASTIC_IPS,
     wrong_tags=key.WRONG_TAGS,
     takes_any=key.TAKES_ANY,
+    several_interfaces="si",
     registered_for="ri",
 )
 _REPORT = Codec(

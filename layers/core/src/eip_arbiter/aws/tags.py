@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING
 
 from eip_contract.fields import NAME, shown
 
+from eip_arbiter import ports
+
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from mypy_boto3_ec2.type_defs import TagTypeDef
 
-TAG_CLUSTER = "eip-arbiter:cluster"
+TAG_CLUSTER = ports.TAG_CLUSTER
 TAG_STACK = "eip-arbiter:stack"
 TAG_RESOURCE = "eip-arbiter:resource"
 TAG_PRIORITY = "eip-arbiter:priority"

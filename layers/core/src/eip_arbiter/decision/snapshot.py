@@ -72,6 +72,7 @@ class Node:
     own_elastic_ips: Mapping[str, str] = field(default_factory=dict)
     wrong_tags: str = ""
     takes_any: bool = False
+    several_interfaces: bool = False
     registered_for: int = 0
     report: LastReport | None = None
     alarm_since_ms: int | None = None
@@ -81,6 +82,11 @@ class Node:
     def name(self) -> str:
         """The Pacemaker node name, or the instance id while the node has never reported."""
         return self.report.node_name if self.report else self.instance_id
+
+    @property
+    def sole_instance(self) -> str:
+        """Its id if that names the interface too, since it has only one. Else ""."""
+        return "" if self.several_interfaces else self.instance_id
 
     def lacks(self, private_ip_index: int | None) -> str | None:
         """That an address for this private address can never come here, in words, or None."""

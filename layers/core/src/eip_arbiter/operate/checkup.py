@@ -15,10 +15,10 @@ from eip_arbiter.fleet.clusters import Cluster, Judge
 from eip_arbiter.fleet.readiness import standbys
 from eip_arbiter.looks import Preflight, Seen
 from eip_arbiter.operate.listing import summary
-from eip_arbiter.ports import MoveFailedError, Surveyed
+from eip_arbiter.ports import NOT_ALLOWED, TAG_CLUSTER, MoveFailedError, Surveyed
 from eip_arbiter.watch.rehearsing import Rehearsals
 
-ASKING_MS = 4_000
+ASKING_MS = 12_000
 """No call to EC2 begins later than this after the request came: with the longest one the answer is
 still there before the function's time is over."""
 MOST_CALLS = 1_000
@@ -41,6 +41,7 @@ def doctor(judge: Judge, ec2: Preflight, snapshot: Snapshot, seen: Seen) -> dict
         asking.trouble = error.code
     cluster = judge.cluster(snapshot, seen)
     checks = [(problem.kind, False, problem.text) for problem in cluster.problems]
+    checks += _to_tag(snapshot, seen)
     if asking.trouble:
         checks.append(("ec2", False, f"EC2 did not answer all questions: {asking.trouble}."))
     checks += [("routes", fine, sentence) for sentence, fine in routes.items()]
@@ -67,6 +68,19 @@ def _looked(
         for name, address in snapshot.addresses.items()
     }
     return replace(seen, tags=waits, ec2={name: word for name, word in words.items() if word})
+
+
+def _to_tag(snapshot: Snapshot, seen: Seen) -> Iterator[Check]:
+    """EC2 does not describe the tags of an instance's interface, so a refusal is all we know."""
+    refused = {i for w in seen.ec2.values() for i, c in w.refusals.items() if c == NOT_ALLOWED}
+    nodes = [node for node in snapshot.nodes.values() if node.instance_id in refused]
+    if ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
+        tag = f"Key={TAG_CLUSTER},Value={snapshot.cluster_id}"
+        yield (
+            "tags",
+            False,
+            f"A tag may be missing: aws ec2 create-tags --tags {tag} --resources {ids}",
+        )
 
 
 def _fine(

@@ -221,7 +221,7 @@ def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
         private_ip = target.private_ip(0 if lacks else index)
         try:
             code = code or arbiter.floating_ips.dry_run(
-                address.allocation_id, target.interface_id, private_ip
+                address.allocation_id, target.interface_id, private_ip, target.sole_instance
             )
         except MoveFailedError as unanswered:
             code = unanswered.code

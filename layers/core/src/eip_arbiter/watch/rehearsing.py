@@ -24,6 +24,11 @@ PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""
 
 
+def _dry_run(ec2: Preflight, address: Address, node: Node) -> str | None:
+    private_ip = node.private_ip(address.private_ip_index)
+    return ec2.dry_run(address.allocation_id, node.interface_id, private_ip, node.sole_instance)
+
+
 def without_mended(case: Case, ec2: Preflight) -> Note | None:
     """Ends the refusal of a node that EC2 would take now, while it still refuses the holder.
 
@@ -32,8 +37,7 @@ def without_mended(case: Case, ec2: Preflight) -> Note | None:
     address, nodes = case.address, case.snapshot.nodes
 
     def is_refused(node: Node) -> bool:
-        private_ip = node.private_ip(address.private_ip_index)
-        return bool(ec2.dry_run(address.allocation_id, node.interface_id, private_ip))
+        return bool(_dry_run(ec2, address, node))
 
     denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
     if not (denied and address.is_denied and case.holder and is_refused(case.holder)):
@@ -79,11 +83,10 @@ class Rehearsals:
         calls = len(address.allocation_id.split(","))  # an Elastic IP, or each route table
         for node in nodes if self.left >= len(nodes) * calls else ():
             self.left -= calls
-            private_ip = node.private_ip(address.private_ip_index)
             try:
                 if not self.has_time():
                     raise MoveFailedError("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
-                code = self.ec2.dry_run(address.allocation_id, node.interface_id, private_ip)
+                code = _dry_run(self.ec2, address, node)
             except MoveFailedError as unanswered:
                 code, self.trouble = None, unanswered.code
             if self.trouble or code in THROTTLED:

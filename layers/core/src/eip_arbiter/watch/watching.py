@@ -23,6 +23,8 @@ from eip_arbiter.watch.telling import told, untold
 
 RUN_MS = 40_000
 """So much of the function's time is for all clusters."""
+DRY_MS = 28_000
+"""No dry run begins later: one may take as long as a move, and the other checks come first."""
 IN_TURN = PER_MINUTE // 2
 """So many clusters have their dry runs in one minute."""
 MINUTE_MS = 60_000
@@ -74,7 +76,8 @@ class Watch:
         arbiter.announcer.send()
         tags, known = read_tags(self.preflight, arbiter.telemetry), self.memory.clusters()
         ordered = _in_turn(known | set(tags.owners.values()), began)
-        run = _Run(self, tags, away_ms, Rehearsals(self.preflight))
+        rehearsals = Rehearsals(self.preflight, has_time=lambda: arbiter.clock() - began < DRY_MS)
+        run = _Run(self, tags, away_ms, rehearsals)
         found, unchecked, failed = list[Cluster](), 0, list[Exception]()
         for number, read in enumerate(self.memory.read(ordered)):
             left = len(ordered) - number
