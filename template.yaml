@@ -678,7 +678,7 @@ Resources:
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#the-arbitrate-function-fails
       Metrics:
-        - {Id: all, Label: Errors of both functions that arbitrate, Expression: "SUM(METRICS())"}
+        - {Id: all, Label: Errors of both functions that arbitrate, Expression: reports + urgent}
         - Id: reports
           ReturnData: false
           MetricStat:
@@ -743,7 +743,7 @@ Resources:
         Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
         Runbook: ${RunbookUrl}#lambda-is-throttled
       Metrics:
-        - {Id: all, Label: Throttles of both functions that arbitrate, Expression: "SUM(METRICS())"}
+        - {Id: all, Label: Throttles of both functions that arbitrate, Expression: reports + urgent}
         - Id: reports
           ReturnData: false
           MetricStat:
@@ -787,7 +787,10 @@ Resources:
       # AsyncEventsDropped counts an event whose last attempt failed, too: for Arbitrate, which is not
       # retried, each error.
       Metrics:
-        - {Id: all, Label: Events that were given up, Expression: "SUM(METRICS())"}
+        # Most of these have no data most of the time. AWS documents that + takes that as 0, and not what SUM does.
+        - Id: all
+          Label: Events that were given up
+          Expression: dropped + droppedStates + undelivered + undeliveredStates + reports + states
         - Id: dropped
           ReturnData: false
           MetricStat:
@@ -838,7 +841,7 @@ Resources:
               MetricName: FailedInvocations
               Dimensions:
                 - {Name: EventBusName, Value: !Ref Bus}
-                - {Name: RuleName, Value: !Select [1, !Split ["|", !Ref ArbitrateNodeReport]]}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt ArbitrateNodeReport.Arn]]}
         - Id: states
           ReturnData: false
           MetricStat:

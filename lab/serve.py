@@ -59,7 +59,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
 
     def page(self, payload: dict[str, Any], visit: Visit, nonce: str) -> str:
         """The widget as it answers now, to a button of its own or to a refresh."""
-        forms = _fields(visit.forms)
+        forms = _fields(visit.forms) if self.aws.guesses.widgets_carry_forms else {}
         context = {"theme": visit.theme, "forms": {"all": forms}, "params": {}}
         markup = self.aws.invoke("Widget", {**payload, "widgetContext": context}).result
         widget = cleaned(str(markup))

@@ -22,7 +22,6 @@ MINUTE = 60.0
 FURTHER_PERIODS = 2
 """CloudWatch looks at more periods than it judges, by how many it does not say; its own examples
 have five for an alarm on three."""
-_SUM_OF_ALL = "SUM(METRICS())"
 _COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
     "GreaterThanOrEqualToThreshold": operator.ge,
     "GreaterThanThreshold": operator.gt,
@@ -106,6 +105,7 @@ class Alarm:
             raise UnsupportedAlarmError(f"{name}: its comparison or statistic is not supported")
         (self._period,) = {period for _, _, period in self._of}
 
+    @corrects("missing-adds-nothing")
     def points(self, metrics: Metrics, now: float) -> list[bool | None]:
         """Whether each period in the range breaches, the oldest first; whole minutes only."""
         end, count = now // MINUTE * MINUTE, self.rule.periods + FURTHER_PERIODS
@@ -134,8 +134,11 @@ def _metrics_of(properties: Mapping[str, Any]) -> list[tuple[Metric, str, float]
     queries = properties["Metrics"]
     returned = [query for query in queries if query.get("ReturnData", True)]
     stats = [query["MetricStat"] for query in queries if "MetricStat" in query]
-    if len(returned) != 1 or returned[0].get("Expression") != _SUM_OF_ALL:
-        raise UnsupportedAlarmError(f"of metric math only {_SUM_OF_ALL} is supported")
+    sum_of_all = " + ".join(query["Id"] for query in queries if "MetricStat" in query)
+    if len(returned) != 1 or returned[0].get("Expression") != sum_of_all:
+        raise UnsupportedAlarmError(
+            f"of metric math only the sum of all is supported: {sum_of_all}"
+        )
     return [(_metric(stat["Metric"]), stat["Stat"], float(stat["Period"])) for stat in stats]
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import random
 import sys
 import time
 from typing import TYPE_CHECKING, Any, Self
@@ -16,11 +17,18 @@ import boto3
 from botocore.config import Config
 from moto.ec2.models import ec2_backends
 
-from lab.embedded import cloudformation, corrections, function_url, route_tables, simulated
+from lab.embedded import (
+    cloudformation,
+    corrections,
+    function_url,
+    other_readings,
+    route_tables,
+    simulated,
+)
 from lab.embedded.alarms import MINUTE, Alarms, Change
 from lab.embedded.eventbridge import EventBridge
 from lab.embedded.faults import FaultSwitch
-from lab.embedded.fidelity import corrects
+from lab.embedded.fidelity import PUBLISHED, Guesses, Times, corrects
 from lab.embedded.functions import Functions
 from lab.embedded.journal import Journal, Move, Reroute
 from lab.embedded.later import Later
@@ -28,6 +36,7 @@ from lab.embedded.making import Site
 from lab.embedded.metrics import Metric, Metrics
 from lab.embedded.server import Server
 from lab.embedded.stack import Stack
+from lab.embedded.tag_conditions import authorize
 from lab.embedded.translate import translate
 from lab.embedded.wire import Reply, Request, WireError, access_key_id
 
@@ -58,6 +67,7 @@ class EmbeddedAws:
             waits one minute and then two; shorter waits keep a demonstration short.
         minute_seconds: How long a minute of a schedule takes; at 0 nothing comes by schedule, and
             no alarm is evaluated but by `alarms.evaluate`.
+        times: How long AWS takes. Tests of what does not depend on it take `INSTANT`.
     """
 
     region = REGION
@@ -75,6 +85,7 @@ class EmbeddedAws:
         stack_name: str = "eip-arbiter",
         async_retry_seconds: Sequence[float] = (60.0, 120.0),
         minute_seconds: float = 60.0,
+        times: Times = PUBLISHED,
     ) -> None:
         self.template = template
         self.work_dir = work_dir
@@ -84,6 +95,8 @@ class EmbeddedAws:
         work_dir.mkdir(parents=True, exist_ok=True)
         self.journal = Journal(work_dir / "journal.jsonl")
         self.faults = FaultSwitch()
+        self.guesses = Guesses()
+        self.times, self._chance = times, random.Random(0)  # noqa: S311 - repeatable on purpose
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.later = Later()
         self.metrics = Metrics()
@@ -102,6 +115,7 @@ class EmbeddedAws:
             measure=self._measure,
             minute_seconds=minute_seconds,
         )
+        self.events.delivery_seconds = lambda: self.times.delivery_seconds
         self.stack: Stack
         self.deploy_seconds = 0.0
         self._clients: dict[tuple[str, str], Any] = {}
@@ -140,6 +154,7 @@ class EmbeddedAws:
                 alarms=self.alarms,
                 variables=self.variables,
                 say=_LOG.info,
+                guesses=self.guesses,
             )
             self.stack = Stack(translation, self.site)
             self.stack.deploy()
@@ -189,6 +204,7 @@ class EmbeddedAws:
         """Return the access key id and the secret of a principal; signatures are not checked."""
         return access_key_id(principal), f"no-secret-of-{principal}"
 
+    @corrects("signer-of-a-request")
     def arn_of(self, principal: str) -> str:
         """Return how IAM calls a principal: a session of a role, or a user."""
         if session := self.sessions.get(principal):
@@ -264,10 +280,18 @@ class EmbeddedAws:
     ) -> None:
         """Note in the journal what EC2 changed (called by EC2's stand-in)."""
         principal = simulated.current_principal()
-        at, wall = time.monotonic(), time.time()
-        self.journal.append(
-            Reroute(at, wall, principal, operation, table_id, destination, was, now)
-        )
+
+        def works() -> None:
+            at, wall = time.monotonic(), time.time()
+            self.journal.append(
+                Reroute(at, wall, principal, operation, table_id, destination, was, now)
+            )
+
+        # The lab's packets follow the journal.
+        if self.guesses.routes_work_late and operation == "ReplaceRoute":
+            self.later.run(other_readings.ROUTE_SECONDS, works)
+        else:
+            works()
 
     def instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
         """Emit EC2's state-change events (called by EC2's stand-in)."""
@@ -283,10 +307,12 @@ class EmbeddedAws:
     def _dispatch(self, request: Request) -> Reply:
         if request.region != self.region:
             raise WireError("InvalidRegion", f"only {self.region} is here, not {request.region}")
+        if request.principal in self.sessions:
+            other_readings.refuse_a_node(self.guesses, request)
         if request.operation == function_url.OPERATION:
             for callback in self._url_subscribers:
                 callback(request.body)
-            signer = self.arn_of(request.principal)
+            signer = other_readings.signer(self.guesses, self.arn_of(request.principal))
             return function_url.answer(self.functions, request, self.account_id, signer)
         if request.service == "lambda":
             return self.functions.api(request)
@@ -294,6 +320,8 @@ class EmbeddedAws:
             return cloudformation.answer(self.stack, request)
         if request.service == "events" and (reply := self.events.api(request)):
             return reply
+        if request.service == "ec2":
+            return self._ec2(request)
         if request.service in simulated.SERVICES:
             return simulated.call(request, self.account_id)
         raise WireError(
@@ -302,6 +330,22 @@ class EmbeddedAws:
             501,
         )
 
+    def _ec2(self, request: Request) -> Reply:
+        authorize(request, self.site)
+        time.sleep(self._seconds_of(request))
+        ec2 = ec2_backends[self.account_id][self.region]
+        other = other_readings.of_ec2(self.guesses, request, ec2)
+        return other or simulated.call(request, self.account_id)
+
+    @corrects("published-times")
+    def _seconds_of(self, request: Request) -> float:
+        """How long EC2 takes before it acts. What the lab sets up happened long ago."""
+        is_dry = b"DryRun=true" in request.body and not self.guesses.dry_runs_are_slow
+        if request.operation != "AssociateAddress" or request.principal == "lab" or is_dry:
+            return 0.0
+        return self._chance.choice(self.times.associate_seconds)
+
+    @corrects("variables-of-a-function")
     def variables(self, spec: FunctionSpec) -> dict[str, str]:
         """Return the whole environment of a function's process: nothing is inherited."""
         key, secret = self.credentials(spec.logical_id)
@@ -318,7 +362,7 @@ class EmbeddedAws:
             "AWS_ENDPOINT_URL": self.endpoint_url,
             "AWS_ACCESS_KEY_ID": key,
             "AWS_SECRET_ACCESS_KEY": secret,
-            "AWS_SESSION_TOKEN": "local",
+            "AWS_SESSION_TOKEN": spec.name,
             "AWS_EXECUTION_ENV": f"AWS_Lambda_python{sys.version_info[0]}.{sys.version_info[1]}",
             "AWS_LAMBDA_FUNCTION_NAME": spec.name,
             "AWS_LAMBDA_FUNCTION_VERSION": "$LATEST",

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 from xml.sax.saxutils import escape
 
+from lab.embedded.fidelity import corrects
 from lab.embedded.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ _NAMESPACE = "http://cloudformation.amazonaws.com/doc/2010-05-15/"
 _MADE_AT = "2026-01-01T00:00:00Z"
 
 
+@corrects("stacks-are-described")
 def answer(stack: Stack, request: Request) -> Reply:
     """Answers DescribeStacks and ListStackResources about the one stack.
 

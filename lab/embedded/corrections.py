@@ -20,7 +20,7 @@ from moto.ec2.responses.elastic_ip_addresses import ElasticIPAddresses
 from moto.ec2.utils import random_eip_association_id
 
 from lab.embedded import offerings
-from lab.embedded.fidelity import corrects
+from lab.embedded.fidelity import Guesses, corrects
 from lab.embedded.late_word import LateWord
 
 
@@ -37,6 +37,8 @@ class Place:
 class Listener(Protocol):
     """Is told what EC2 changed, while the change is still under EC2's lock."""
 
+    guesses: Guesses
+
     @property
     def describe_lag_seconds(self) -> float:
         """How far EC2's descriptions are behind its associations."""
@@ -52,6 +54,7 @@ class Listener(Protocol):
 
 class _Silent:
     describe_lag_seconds = 0.0
+    guesses = Guesses()
 
     def address_moved(
         self, operation: str, allocation_id: str, public_ip: str, was: Place, now: Place
@@ -151,13 +154,22 @@ def _associate_response(self: Any) -> Any:
             raise EC2ClientError(
                 "InvalidInstanceID", f"The instance '{instance.id}' is not in a valid state."
             )
-        eni = instance.nics[0]
+        eni = _only_interface(instance)
     else:
         raise EC2ClientError("MissingParameter", "InstanceId or NetworkInterfaceId is required.")
     private_ip = given.get("PrivateIpAddress") or eni.private_ip_address
     allowed = str(self._get_param("AllowReassociation", True)).lower() == "true"
     _associate(backend, eip, eni, private_ip, allow_reassociation=allowed)
     return ActionResult({"AssociationId": eip.association_id})
+
+
+@corrects("one-interface-for-a-call-by-instance")
+def _only_interface(instance: Any) -> Any:
+    """Moto takes the first of several."""
+    if len(instance.nics) != 1:
+        text = f"There are multiple interfaces attached to instance '{instance.id}'."
+        raise EC2ClientError("InvalidInstanceID", text)
+    return instance.nics[0]
 
 
 @corrects("late-descriptions")
@@ -263,9 +275,11 @@ def _private_ips(eni: Any) -> list[dict[str, Any]]:
     return items[::-1]
 
 
+@corrects("terminated-without-interfaces")
 def _interfaces(instance: Any) -> list[Any]:
     """Moto shows the interfaces of a terminated instance for ever; EC2 has deleted them."""
-    return [] if instance.state == "terminated" else list(instance.nics.values())
+    kept = instance.state != "terminated" or _listener.guesses.terminated_instances_keep_addresses
+    return list(instance.nics.values()) if kept else []
 
 
 @corrects("one-source-destination-check")
@@ -285,7 +299,7 @@ def _state_change(original: Any, states: tuple[str, ...]) -> Any:
     @corrects("state-change-events", "terminated-without-address")
     def changed(self: Any, instance_ids: list[str]) -> Any:
         before = {i: self.get_instance(i).state for i in instance_ids}
-        if states[-1] == "terminated":
+        if states[-1] == "terminated" and not _listener.guesses.terminated_instances_keep_addresses:
             for eip in list(self.addresses):
                 if place_of(eip).instance_id in instance_ids:
                     _take_off(eip, "TerminateInstances")

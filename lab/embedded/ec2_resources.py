@@ -199,7 +199,8 @@ def _instance(order: Order) -> Result:
         TagSpecifications=specifications,
     )["Instances"][0]
     for specification in specifications:
-        if specification["ResourceType"] == "network-interface":  # which moto leaves out
+        is_interface = specification["ResourceType"] == "network-interface"
+        if is_interface and order.site.guesses.launch_template_tags_interfaces:
             interface = made["NetworkInterfaces"][0]["NetworkInterfaceId"]
             order.call("ec2", "create_tags", Resources=[interface], Tags=specification["Tags"])
     if "SourceDestCheck" in own:

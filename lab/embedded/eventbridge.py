@@ -61,6 +61,7 @@ class EventBridge:
         self._measure = measure
         self._schedules = Schedules(later, minute_seconds, self._due)
         self._tamperings: list[Tampering] = []
+        self.delivery_seconds: Callable[[], float] = lambda: 0.0
         self._subscribers: list[Callable[[str, Event], None]] = []
 
     def subscribe(self, callback: Callable[[str, Event], None]) -> None:
@@ -137,7 +138,7 @@ class EventBridge:
         failed = sum("ErrorCode" in result for result in results)
         return {"FailedEntryCount": failed, "Entries": results}
 
-    @corrects("refused-entries")
+    @corrects("refused-entries", "no-bus-is-no-error")
     def _put_entry(self, entry: Mapping[str, Any]) -> dict[str, str]:
         for name in ("Source", "DetailType", "Detail"):
             if not entry.get(name):
@@ -154,12 +155,12 @@ class EventBridge:
         if not isinstance(detail, dict):
             return _failed("MalformedDetail", "Detail is malformed.")
         bus = entry.get("EventBusName", "default").rpartition("/")[2]
-        if bus not in self._backend().event_buses:
-            return _failed("ResourceNotFoundException", f"Event bus {bus} does not exist.")
         event = self._event(entry, detail)
-        self._accept(bus, event)
+        if bus in self._backend().event_buses:  # else it is dropped, and the sender hears nothing
+            self._accept(bus, event)
         return {"EventId": str(event["id"])}
 
+    @corrects("envelope-of-an-event")
     def _event(self, entry: Mapping[str, Any], detail: Any) -> Event:
         at = float(entry.get("Time") or time.time())
         return {
@@ -210,7 +211,7 @@ class EventBridge:
     def _delays(self, event: Event) -> list[float]:
         """Tell when each copy is delivered; each tampering acts on what the ones before it left."""
         self._tamperings = [t for t in self._tamperings if t.active]
-        delays = [0.0]
+        delays = [self.delivery_seconds()]
         for tampering in self._tamperings:
             delays = [one + more for one in delays for more in tampering.delays(event)]
         return delays

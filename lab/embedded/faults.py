@@ -11,6 +11,8 @@ import time
 from fnmatch import fnmatchcase
 from typing import Literal
 
+from lab.embedded.fidelity import corrects
+
 Mode = Literal["refuse", "blackhole", "error", "throttle", "slow", "lost_reply"]
 
 # The code each service answers with when it throttles, and its HTTP status.
@@ -41,6 +43,7 @@ class Fault:
     hits: int = 0
     ended: threading.Event = dataclasses.field(default_factory=threading.Event)
 
+    @corrects("codes-of-throttling")
     def answer_to(self, service: str) -> tuple[str, int]:
         """Return the code and the HTTP status that a call to a service is answered with."""
         if self.mode == "throttle":

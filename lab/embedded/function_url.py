@@ -12,6 +12,7 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
+from lab.embedded.fidelity import corrects
 from lab.embedded.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 OPERATION = "InvokeFunctionUrl"
 
 
+@corrects("requests-to-a-url")
 def answer(functions: Functions, request: Request, account: str, signer_arn: str) -> Reply:
     """Invokes the function that has the URL, and answers as Lambda does.
 

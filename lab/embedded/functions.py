@@ -137,6 +137,7 @@ class Functions:
                 wait, lambda: self._attempt(function, payload, since, failures, throttles)
             )
 
+    @corrects("destination-on-failure")
     def _give_up(
         self,
         function: Function,
@@ -180,6 +181,7 @@ class Functions:
         for function in self.by_name.values():
             function.kill()
 
+    @corrects("answers-of-invoke")
     def api(self, request: Request) -> Reply:
         """Answer Lambda's API: Invoke and GetFunctionConfiguration.
 

@@ -14,6 +14,8 @@ import operator
 import re
 from typing import TYPE_CHECKING, Any
 
+from lab.embedded.fidelity import corrects
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -48,6 +50,7 @@ class TemplateError(Exception):
     """The template cannot be used; the message says why."""
 
 
+@corrects("intrinsic-functions")
 class Resolver:
     """Resolves values of a template.
 

@@ -7,6 +7,7 @@ import hashlib
 from typing import TYPE_CHECKING, Any
 
 from lab.embedded.alarms import Alarms
+from lab.embedded.fidelity import Guesses
 from lab.embedded.functions import Functions
 from lab.embedded.intrinsics import TemplateError
 from lab.embedded.runtime import FunctionSpec
@@ -39,8 +40,13 @@ class Site:
     alarms: Alarms
     variables: Callable[[FunctionSpec], Mapping[str, str]]
     say: Callable[[str], None]
+    guesses: Guesses
     exports: dict[str, str] = dataclasses.field(default_factory=dict)
     """Exported name -> value, of all stacks of the account."""
+    role_of: dict[str, str] = dataclasses.field(default_factory=dict)
+    """A function's name -> the ARN of its role."""
+    policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
+    """A role's ARN -> its inline policies."""
 
     def arn(self, service: str, resource: str) -> str:
         """Return the ARN of something in this account and region."""

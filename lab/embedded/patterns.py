@@ -6,6 +6,8 @@ import operator
 import re
 from typing import TYPE_CHECKING, Any
 
+from lab.embedded.fidelity import corrects
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -58,6 +60,7 @@ def _check_object(pattern: Mapping[str, Any], path: str) -> None:
                     raise PatternError(f"{where} holds a list in a list")
 
 
+@corrects("event-patterns")
 def matches(pattern: Mapping[str, Any], event: Any) -> bool:
     """Tell whether the event matches: every field must, by at least one of its rules."""
     return all(_matches_field(key, rule, event) for key, rule in pattern.items())

@@ -7,6 +7,7 @@ import os
 import threading
 from typing import TYPE_CHECKING
 
+from lab.embedded.fidelity import corrects
 from lab.embedded.runtime import Environment, FunctionSpec, Invocation
 from lab.embedded.wire import WireError
 
@@ -50,6 +51,7 @@ class Function:
         self._starting = 0
         self._ended = False
 
+    @corrects("environments-are-reused")
     def invoke(self, payload: bytes) -> Invocation:
         """Run one invocation in an idle environment, or in a new one.
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from lab.embedded import custom
 from lab.embedded.alarms import UnsupportedAlarmError
 from lab.embedded.ec2_resources import EC2_MAKERS
+from lab.embedded.fidelity import corrects
 from lab.embedded.intrinsics import TemplateError
 from lab.embedded.making import Order, Result
 from lab.embedded.pool import AsyncPolicy, Function
@@ -19,7 +20,7 @@ from lab.embedded.runtime import FunctionSpec
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_IAM = "IAM is not simulated: policies are kept for reading and never evaluated"
+_IAM = "IAM is not simulated: policies are kept for reading, and evaluated for moves only"
 RECORDED_ONLY = {
     "AWS::IAM::Role": _IAM,
     "AWS::IAM::Policy": _IAM,
@@ -46,7 +47,9 @@ def record(order: Order) -> Result:
     kinds = {"AWS::IAM::Role": "role", "AWS::IAM::InstanceProfile": "instance-profile"}
     if kind := kinds.get(order.type):
         name = order.name("RoleName" if kind == "role" else "InstanceProfileName")
-        return name, {"Arn": f"arn:aws:iam::{account}:{kind}/{name}", "RoleId": f"AROA{name}"}
+        arn = f"arn:aws:iam::{account}:{kind}/{name}"
+        order.site.policies[arn] = order.properties.get("Policies", [])
+        return name, {"Arn": arn, "RoleId": f"AROA{name}"}
     return name, {}
 
 
@@ -84,6 +87,7 @@ def _event_bus(order: Order) -> Result:
     return name, {"Arn": made["EventBusArn"], "Name": name}
 
 
+@corrects("names-of-a-rule")
 def _rule(order: Order) -> Result:
     wanted = dict(order.properties)
     name, bus = order.name("Name"), str(wanted.get("EventBusName", "default")).rpartition("/")[2]
@@ -153,6 +157,7 @@ def _dashboard(order: Order) -> Result:
     return name, {}
 
 
+@corrects("arn-of-a-log-group")
 def _log_group(order: Order) -> Result:
     order.only("LogGroupName", "RetentionInDays", "Tags", "LogGroupClass")
     name = order.name("LogGroupName")
@@ -186,6 +191,7 @@ def _specification(order: Order) -> FunctionSpec:
     )  # fmt: skip
     wanted, name = order.properties, order.name("FunctionName")
     code, layers = order.code_of(wanted)
+    order.site.role_of[name] = wanted["Role"]
     reserved, logging = wanted.get("ReservedConcurrentExecutions"), wanted.get("LoggingConfig", {})
     variables = wanted.get("Environment", {}).get("Variables", {})
     return FunctionSpec(

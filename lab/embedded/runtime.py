@@ -21,6 +21,7 @@ import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
+from lab.embedded.fidelity import corrects
 from lab.embedded.runtime_api import RuntimeApi, Work
 
 if TYPE_CHECKING:
@@ -130,6 +131,7 @@ class Environment:
         """Tell whether it can take another invocation."""
         return not self._killed and self._process.poll() is None
 
+    @corrects("functions-time-out")
     def invoke(self, payload: bytes, *, started: Callable[[], None] | None = None) -> Invocation:
         """Run one invocation to its end; afterwards the environment may be dead.
 

@@ -186,6 +186,7 @@ class World:
         self._write(version, places)
         return node
 
+    @corrects("tags-at-launch")
     def _node(self, name: str, index: int, taken: int = 0) -> Node:
         zone = index % len(self._subnets)
         subnet_id, first = self._subnets[zone], 10 + taken + index
@@ -204,6 +205,8 @@ class World:
             ],
         )["Instances"][0]
         instance_id, attached = made["InstanceId"], made["NetworkInterfaces"][0]
+        # As EC2 would have with the specification, and moto does not.
+        self._ec2.create_tags(Resources=[attached["NetworkInterfaceId"]], Tags=_tags(tags))
         self._ec2.modify_instance_attribute(
             InstanceId=instance_id, SourceDestCheck={"Value": False}
         )

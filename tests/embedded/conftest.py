@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from lab.embedded.cloud import EmbeddedAws
+from lab.embedded.fidelity import INSTANT
 from lab.embedded.world import World
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
         stack_name="example",
         parameters=parameters,
         async_retry_seconds=(0.05, 0.05),
+        times=INSTANT,
     ) as aws:
         yield aws
 

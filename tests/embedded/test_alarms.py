@@ -164,7 +164,7 @@ def test_a_sum_of_metrics_breaches_where_one_of_them_does_and_is_missing_where_a
         for index, name in enumerate(("a", "b"))
     ]
     properties = {key: value for key, value in ALARM.items() if key not in ("Period", "Statistic")}
-    total = {"Id": "all", "Expression": "SUM(METRICS())"}
+    total = {"Id": "all", "Expression": "m0 + m1"}
     account = Account()
     account.alarms.add("sum", {**properties, "EvaluationPeriods": 1, "Metrics": [total, *metrics]})
     account.alarms.evaluate(BEGIN + MINUTE)
@@ -172,7 +172,7 @@ def test_a_sum_of_metrics_breaches_where_one_of_them_does_and_is_missing_where_a
     account.metrics.put(Metric.of("Own", "b"), 1, BEGIN + MINUTE)
     account.alarms.evaluate(BEGIN + 2 * MINUTE)
     assert account.alarms.by_name["sum"].state is RED
-    with pytest.raises(UnsupportedAlarmError, match="SUM"):
+    with pytest.raises(UnsupportedAlarmError, match="only the sum"):
         account.alarms.add("x", {**properties, "Metrics": [{**total, "Expression": "a/b"}]})
     with pytest.raises(UnsupportedAlarmError, match="statistic"):
         account.alarms.add("x", {**ALARM, "Statistic": "p99"})

@@ -109,7 +109,6 @@ def test_an_event_that_matches_no_rule_goes_nowhere(
         ({"Detail": "not json"}, "MalformedDetail"),
         ({"Detail": "[1]"}, "MalformedDetail"),
         ({"DetailType": ""}, "InvalidArgument"),
-        ({"EventBusName": "nobodys"}, "ResourceNotFoundException"),
         ({"Source": "aws.ec2"}, "NotAuthorizedForSource"),
     ],
 )
@@ -121,6 +120,16 @@ def test_an_entry_that_eventbridge_refuses(
     assert answer["FailedEntryCount"] == 1
     assert answer["Entries"][0]["ErrorCode"] == code
     assert aws.journal.calls(since=since, outcome="partial:1")
+
+
+def test_an_event_for_a_bus_that_does_not_exist_is_lost_without_an_error(
+    aws: EmbeddedAws, source: str
+) -> None:
+    accepted: list[str] = []
+    aws.events.subscribe(lambda _bus, event: accepted.append(event["id"]))
+    answer = put(aws, source, {}, EventBusName="nobodys")
+    assert answer["FailedEntryCount"] == 0
+    assert answer["Entries"][0]["EventId"] not in accepted
 
 
 def test_a_request_over_256_kilobytes_is_refused(aws: EmbeddedAws, source: str) -> None:

@@ -114,7 +114,7 @@ def test_an_alarm_on_awss_own_metric_is_about_a_resource_of_the_stack(
     for metric in (metric for alarm in others for metric in watched(alarm)):
         *bus, (_, value) = [(d["Name"], d["Value"]) for d in metric["Dimensions"]]
         rule = "Fn::Select" in value
-        # Ref of a rule on a bus of its own is `bus|rule`.
+        # The name of a rule on a bus of its own is the end of its ARN.
         target = re.findall(r"'(?:Ref|Fn::GetAtt)': \[?'(\w+)", str(value))[0]
         assert resources[target]["Type"] == kind[metric["Namespace"]]
         on_bus = "EventBusName" in resources[target]["Properties"]

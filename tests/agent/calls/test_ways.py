@@ -170,6 +170,50 @@ def test_where_the_first_way_is_dead_the_next_one_is_taken_in_the_same_call(
         assert order[0] == Way(node.url)
 
 
+def by_names(monkeypatch: pytest.MonkeyPatch, answers: dict[Way, Any]) -> list[Way]:
+    """A node with IPv6, and a fake of what each name answers. Gives the ways as they are asked."""
+    asked: list[Way] = []
+
+    def request(channel: Channel, *_sent: Any) -> Any:
+        asked.append(next(way for way in answers if way.url.endswith(channel.host)))
+        if isinstance(answers[asked[-1]], ExchangeError):
+            raise answers[asked[-1]]
+        return answers[asked[-1]]
+
+    monkeypatch.setattr(ways, "has_ipv6_route", lambda: True)
+    monkeypatch.setattr(ways, "is_private", lambda _url: False)
+    monkeypatch.setattr(Channel, "request", request)
+    return asked
+
+
+TAKEN, DENIED = (200, b"{}"), (400, b'{"__type": "AccessDeniedException"}')
+FAILURES = ExchangeError("dns", "no such name"), (404, b"<UnknownOperationException/>"), (503, b"")
+
+
+@pytest.mark.parametrize("answer", [TAKEN, *FAILURES], ids=["works", "no name", "404", "503"])
+def test_events_are_put_whether_or_not_the_dualstack_name_takes_them(
+    monkeypatch: pytest.MonkeyPatch, answer: Any
+) -> None:
+    asked = by_names(monkeypatch, {DUALSTACK: answer, CLASSIC: TAKEN})
+    endpoint = Endpoint("events", "1.1", Settings(region="eu-central-1"), Keys(), Clock())
+    assert [endpoint.call("AWSEvents.PutEvents", {}) for _ in range(2)] == [{}, {}]
+    assert asked == ([DUALSTACK] * 2 if answer is TAKEN else [DUALSTACK, CLASSIC, CLASSIC])
+
+
+@pytest.mark.parametrize("classic", [DENIED, ExchangeError("connect", "no address")], ids=str)
+def test_a_refusal_that_the_other_name_does_not_cure_is_reported_and_ipv6_stays_first(
+    monkeypatch: pytest.MonkeyPatch, classic: Any
+) -> None:
+    answers = {DUALSTACK: DENIED, CLASSIC: classic}
+    asked = by_names(monkeypatch, answers)
+    endpoint = Endpoint("events", "1.1", Settings(region="eu-central-1"), Keys(), Clock())
+    with pytest.raises(ExchangeError, match="refused: AccessDeniedException"):
+        endpoint.call("AWSEvents.PutEvents", {})
+    answers[DUALSTACK] = TAKEN
+    endpoint.call("AWSEvents.PutEvents", {})
+    assert asked == [DUALSTACK, CLASSIC, DUALSTACK]
+
+
 class Deaf:
     """A server that answers, until it is told to be as silent as a network without the packets."""
 
