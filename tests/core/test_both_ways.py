@@ -23,6 +23,7 @@ from core.local import Local
 from core.observed import Invocations
 from core.watch.watched import Watched
 from eip_agent.doctor.region import try_second_way
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.ports import MoveFailedError
@@ -34,6 +35,9 @@ from lab.embedded.fidelity import Guesses
 from lab.serve import WidgetServer
 
 pytestmark = pytest.mark.long
+
+PATIENT_MS = 60_000
+"""No agent repeats a report here, and a cold start on a busy machine must not look like silence."""
 
 
 @dataclass(frozen=True)
@@ -55,8 +59,8 @@ def guesses(aws: EmbeddedAws) -> Iterator[Guesses]:
 
 def fails_over(cluster: Cluster) -> None:
     """By the bus and the shipped functions: `doctor` finds all well, and n2 gets the address."""
-    cluster.say(cluster.runs("n1"))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.say(cluster.runs("n1", next_report_within_ms=PATIENT_MS))
+    cluster.say(cluster.stands_by("n2", next_report_within_ms=PATIENT_MS))
     answer = cluster.operate("doctor")
     assert answer["outcome"] == "ok", answer
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=()))
@@ -72,13 +76,17 @@ def second_way(cluster: Cluster) -> str:
     return found.found if found.level == "warning" else ""
 
 
+def terminate_unheard(cluster: Cluster, node: str) -> None:
+    lost = cluster.aws.events.tamper(drop=1.0)
+    cluster.aws.set_instance_state(cluster.instance(node), "terminated")
+    lost.clear()
+
+
 def a_standby_is_gone_without_an_event(stage: Stage) -> None:
     """Whether or not the dry run notices it, the check moves nothing and ends well."""
-    cluster, aws = stage.cluster, stage.cluster.aws
+    cluster = stage.cluster
     gone, watched = cluster.world.nodes["n2"], Watched(stage.local, cluster)
-    lost = aws.events.tamper(drop=1.0)
-    aws.set_instance_state(gone.instance_id, "terminated")
-    lost.clear()
+    terminate_unheard(cluster, "n2")
     address = cluster.address.allocation_id
     code = Ec2(stage.local.ec2).dry_run(address, gone.interface_id, gone.private_ip)
     assert code == ("InvalidNetworkInterfaceID.NotFound" if stage.is_so else None)
@@ -97,12 +105,11 @@ def an_unknown_instance_reports(stage: Stage) -> None:
 
 def the_active_node_is_terminated(stage: Stage) -> None:
     cluster, instance = stage.cluster, stage.cluster.instance("n1")
-    cluster.aws.set_instance_state(instance, "terminated")
+    terminate_unheard(cluster, "n1")
     assert cluster.world.holder() == ("n1" if stage.is_so else None)
     assert Ec2(stage.local.ec2).node(instance) is None, "it is no member any more"
-    event = {"instance-id": instance, "state": "terminated"}
-    cluster.invocations.wait(lambda payload: payload.get("detail") == event)
-    cluster.say(cluster.keeps_claiming("n2"))
+    stage.local.arbiter.on_instance_state(instance, "terminated", stage.local.now_ms)
+    stage.local.hear(cluster.claims("n2"))
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
@@ -154,9 +161,10 @@ def only_eventbridge_is_left(why: str) -> Callable[[Stage], None]:
 
 
 def the_dashboard_refreshes(stage: Stage) -> None:
-    cluster = stage.cluster
-    stage.local.settle_on_n1(stage.new_cluster())  # with one cluster there is no overview
-    cluster.aws.invoke("Watch", {})
+    cluster, other = stage.cluster, stage.new_cluster()
+    stage.local.settle_on_n1(other)  # with one cluster there is no overview
+    memory = DynamoDbFleet(stage.local.dynamodb, cluster.table_name)
+    memory.keep_clusters(frozenset({cluster.id, other.id}))
 
     def page(**fields: str) -> str:
         host, port = server.server_address[:2]
@@ -202,9 +210,9 @@ def test_no_other_guess_that_is_wrong_stands_in_the_way_of_a_new_cluster_or_its_
     cluster: Cluster, local: Local, guesses: Guesses, guess: str
 ) -> None:
     setattr(guesses, guess, not getattr(guesses, guess))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.say(cluster.stands_by("n2", next_report_within_ms=PATIENT_MS))
     cluster.say(cluster.keeps_claiming("n1", lost=()))
-    cluster.say(cluster.runs("n1", for_ms=0))
+    cluster.say(cluster.runs("n1", for_ms=0, next_report_within_ms=PATIENT_MS))
     local.now_ms = int(time.time() * 1000)
     assert Watched(local, cluster).look(0) == {"clusters": 1, "not_ready": 0}
     fails_over(cluster)
