@@ -36,9 +36,10 @@ Parameters:
     Description: Email address that gets every move, every problem and every alarm. Empty for none
   RunbookUrl:
     Type: String
-    Default: docs/runbook.md
-    AllowedPattern: "[!-~]+"
-    Description: Where your people read the runbook. Notices link to its sections
+    Default: ""
+    AllowedPattern: "|https?://[!$-~]+"
+    MaxLength: 120 # an alarm's text has 1,024 characters
+    Description: URL of your copy of docs/runbook.md. Alerts link to its sections. If empty, they name the section
 
   OverlayAddresses:
     Type: String
@@ -70,6 +71,7 @@ Parameters:
 
 Conditions:
   HasEmail: !Not [!Equals [!Ref NotifyEmail, ""]]
+  HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
   HasFunctionUrl: !Equals [!Ref SecondWay, function-url]
   HasRoutes: !Equals [!Ref OverlayAddresses, "yes"]
   HasRoutesRole: !Not [!Equals [!Ref RouteTablesRole, ""]]
@@ -625,12 +627,15 @@ Resources:
   WatchAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
-        Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for WatchMemory.
-        Type: aws logs tail ${WatchLogs} --since 15m --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#the-per-minute-check-fails
+      AlarmDescription: !Sub
+        - >-
+          The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
+          Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for WatchMemory.
+          Type: aws logs tail ${WatchLogs} --since 15m --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}the-per-minute-check-fails
+        - &Runbook
+          Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: Unchecked
       Dimensions: &StackDimension [{Name: Stack, Value: !Ref AWS::StackName}]
@@ -647,12 +652,14 @@ Resources:
   EventsLostAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
-        not affected. The log line "was not sent" has the whole event, and the history has every move.
-        Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#an-event-was-lost
+      AlarmDescription: !Sub
+        - >-
+          An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
+          not affected. The log line "was not sent" has the whole event, and the history has every move.
+          Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}an-event-was-lost
+        - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: EventsLost
       Dimensions: *StackDimension
@@ -670,13 +677,15 @@ Resources:
   ArbitrateErrorsAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        The arbitrate function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
-        lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
-        has no level: search for record.status = "timeout", which means a slow AWS API.
-        Type: aws logs tail ${ArbitrateLogs} --since 15m --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#the-arbitrate-function-fails
+      AlarmDescription: !Sub
+        - >-
+          The arbitrate function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
+          lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
+          has no level: search for record.status = "timeout", which means a slow AWS API.
+          Type: aws logs tail ${ArbitrateLogs} --since 15m --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}the-arbitrate-function-fails
+        - *Runbook
       Metrics:
         - {Id: all, Label: Errors of both functions that arbitrate, Expression: reports + urgent}
         - Id: reports
@@ -710,13 +719,15 @@ Resources:
   DeadLettersAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        An event was given up, because its function failed or could not be invoked. The messages in the
-        dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
-        the next one contains everything again.
-        Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#an-event-was-given-up
+      AlarmDescription: !Sub
+        - >-
+          An event was given up, because its function failed or could not be invoked. The messages in the
+          dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
+          the next one contains everything again.
+          Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}an-event-was-given-up
+        - *Runbook
       Namespace: AWS/SQS
       # What comes, not what lies there: a queue that nobody has purged must not hide the next one.
       MetricName: NumberOfMessagesSent
@@ -735,13 +746,15 @@ Resources:
   ThrottledAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        Lambda had no capacity for some reports, so failovers may be late. The account's concurrent executions or
-        those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
-        and ask AWS for a higher quota: a new account has 10.
-        Type: aws lambda get-account-settings --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#lambda-is-throttled
+      AlarmDescription: !Sub
+        - >-
+          Lambda had no capacity for some reports, so failovers may be late. The account's concurrent executions or
+          those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
+          and ask AWS for a higher quota: a new account has 10.
+          Type: aws lambda get-account-settings --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}lambda-is-throttled
+        - *Runbook
       Metrics:
         - {Id: all, Label: Throttles of both functions that arbitrate, Expression: reports + urgent}
         - Id: reports
@@ -775,14 +788,16 @@ Resources:
   EventsDroppedAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        A function failed for an event, or an event was not delivered. The first is the usual case, and
-        one error is enough (ArbitrateErrorsAlarm needs two minutes of them): search the log of the arbitrate function
-        for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
-        was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
-        Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#an-event-was-dropped
+      AlarmDescription: !Sub
+        - >-
+          A function failed for an event, or an event was not delivered. The first is the usual case, and
+          one error is enough (ArbitrateErrorsAlarm needs two minutes of them): search the log of the arbitrate function
+          for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
+          was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
+          Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}an-event-was-dropped
+        - *Runbook
       # The sum of what only AWS sees. Unlike the queue's own metric, these do not sleep.
       # AsyncEventsDropped counts an event whose last attempt failed, too: for Arbitrate, which is not
       # retried, each error.
@@ -863,13 +878,15 @@ Resources:
   RejectedReportsAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: !Sub >-
-        The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
-        neither keep nor get an address. The WARNING lines in the log of the arbitrate function say which node and
-        why. The dashboard shows the same reasons.
-        Type: aws logs tail ${ArbitrateLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
-        Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-        Runbook: ${RunbookUrl}#a-nodes-reports-are-rejected
+      AlarmDescription: !Sub
+        - >-
+          The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
+          neither keep nor get an address. The WARNING lines in the log of the arbitrate function say which node and
+          why. The dashboard shows the same reasons.
+          Type: aws logs tail ${ArbitrateLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Runbook: ${Runbook}a-nodes-reports-are-rejected
+        - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: RejectedReports
       Dimensions: *StackDimension

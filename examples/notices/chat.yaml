@@ -22,9 +22,13 @@ Parameters:
     Description: The output of that name of the arbiter's stack. The channel gets its events
   RunbookUrl:
     Type: String
-    Default: docs/runbook.md
-    AllowedPattern: "[!#-\\[\\]-~]+"
-    Description: Where your people read the runbook
+    Default: ""
+    AllowedPattern: "|https?://[!$-;=?-\\[\\]-~]+"
+    MaxLength: 120
+    Description: URL of your copy of docs/runbook.md. If empty, alerts name the section
+
+Conditions:
+  HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
 
 Resources:
   Channel:
@@ -67,9 +71,12 @@ Resources:
               why: $.detail.why
               command: $.detail.command
               runbook: $.detail.runbook
-            InputTemplate: !Sub >-
-              {"version": "1.0", "source": "custom", "content": {"textType": "client-markdown",
-              "title": "<sentence>", "description": "<why>", "nextSteps": ["`<command>`", "${RunbookUrl}#<runbook>"]}}
+            InputTemplate: !Sub
+              - >-
+                {"version": "1.0", "source": "custom", "content": {"textType": "client-markdown",
+                "title": "<sentence>", "description": "<why>", "nextSteps": ["`<command>`", "${Runbook}<runbook>",
+                "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"]}}
+              - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
   Events:
     Type: AWS::SNS::Topic

@@ -34,9 +34,13 @@ Parameters:
     Description: Where the pager takes events
   RunbookUrl:
     Type: String
-    Default: docs/runbook.md
-    AllowedPattern: "[!#-\\[\\]-~]+"
-    Description: Where your people read the runbook
+    Default: ""
+    AllowedPattern: "|https?://[!$-;=?-\\[\\]-~]+"
+    MaxLength: 120
+    Description: URL of your copy of docs/runbook.md. If empty, alerts name the section
+
+Conditions:
+  HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
 
 Resources:
   # The key opens the alert, finds it again, and closes it. Notes wake nobody.
@@ -57,10 +61,13 @@ Resources:
               why: $.detail.why
               command: $.detail.command
               runbook: $.detail.runbook
-            InputTemplate: !Sub >-
-              {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
-              "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "critical",
-              "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${RunbookUrl}#<runbook>"}}}
+            InputTemplate: !Sub
+              - >-
+                {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
+                "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "critical",
+                "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${Runbook}<runbook>",
+                "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
+              - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
   AtRisk:
     # The same but for the severity: CloudFormation knows no YAML aliases.
@@ -80,10 +87,13 @@ Resources:
               why: $.detail.why
               command: $.detail.command
               runbook: $.detail.runbook
-            InputTemplate: !Sub >-
-              {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
-              "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "warning",
-              "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${RunbookUrl}#<runbook>"}}}
+            InputTemplate: !Sub
+              - >-
+                {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
+                "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "warning",
+                "custom_details": {"why": "<why>", "type": "<command>", "runbook": "${Runbook}<runbook>",
+                "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
+              - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
   Ended:
     Type: AWS::Events::Rule

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +11,7 @@ from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from lab.embedded import patterns
 from lab.embedded.eventbridge import _payload
+from lab.embedded.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[2]
 SAMPLES = {
@@ -22,7 +22,6 @@ GIVEN = {
     "RoutingKey": "k" * 32,
     "BusName": "eip-arbiter",
     "AWS::Region": "eu-central-1",
-    "RunbookUrl": "https://runbook.example/",
 }
 
 
@@ -66,7 +65,7 @@ CHAT = {
 """https://docs.aws.amazon.com/chatbot/latest/adminguide/custom-notifs.html"""
 
 
-def delivered(sample: str, event: dict[str, Any]) -> list[dict[str, Any]]:
+def delivered(sample: str, event: dict[str, Any], **given: str) -> list[dict[str, Any]]:
     """What the rules of a sample send for an event; it and they are held against their formats."""
     schema = ROOT / f"events/{event['detail-type'].lower().replace(' ', '-')}.schema.json"
     strict = json.loads(schema.read_text()) | {"additionalProperties": False}
@@ -76,15 +75,17 @@ def delivered(sample: str, event: dict[str, Any]) -> list[dict[str, Any]]:
         rule = resource["Properties"]
         if "EventPattern" in rule and patterns.matches(rule["EventPattern"], event):
             (target,) = rule["Targets"]
-            found.append(json.loads(_payload(_filled(target), event)))
+            found.append(json.loads(_payload(_filled(sample, target, given), event)))
             if "InputTransformer" in target:
                 jsonschema.validate(found[-1], PAGER if sample == "pager" else CHAT)
     return found
 
 
-def _filled(target: dict[str, Any]) -> dict[str, Any]:
+def _filled(sample: str, target: dict[str, Any], given: dict[str, str]) -> dict[str, Any]:
     if "InputTransformer" not in target:
         return target
-    text = target["InputTransformer"]["InputTemplate"]["Fn::Sub"]
-    template = re.sub(r"\$\{(.+?)\}", lambda found: GIVEN[found[1]], text)
+    defaults = {name: p.get("Default") for name, p in SAMPLES[sample]["Parameters"].items()}
+    values = {**defaults, **GIVEN, **given}
+    resolver = Resolver(values.__getitem__, getattr, {}, SAMPLES[sample]["Conditions"])
+    template = resolver.resolve(target["InputTransformer"]["InputTemplate"])
     return {"InputTransformer": {**target["InputTransformer"], "InputTemplate": template}}

@@ -190,7 +190,7 @@ def _alarms() -> Iterator[tuple[str, ...]]:
         watched = [alarm, *(m["MetricStat"]["Metric"] for m in alarm.get("Metrics", ())
                             if "MetricStat" in m)]  # fmt: skip
         metrics = sorted({one["MetricName"] for one in watched if "MetricName" in one})
-        section = alarm["AlarmDescription"]["Fn::Sub"].rpartition("#")[2]
+        section = alarm["AlarmDescription"]["Fn::Sub"][0].rpartition("}")[2]
         minutes = alarm.get("DatapointsToAlarm", alarm["EvaluationPeriods"])
         yield (
             f"`{name}`",

@@ -90,13 +90,12 @@ def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
 ) -> None:
     for alarm in alarms(resources):
         assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "Notices"}]
-        text = alarm["AlarmDescription"]["Fn::Sub"]
-        assert len(text) < 1024 - 150, "with the names filled in CloudWatch takes 1024 characters"
+        text, _ = alarm["AlarmDescription"]["Fn::Sub"]
         said, typed, clusters, runbook = re.split(r" (?:Type|Clusters|Runbook): ", text)
         assert len(said.split()) >= 20
         assert typed.startswith(("aws ", "eip-arbiter "))
         assert clusters.endswith("#dashboards:name=${Dashboard}")
-        assert runbook.removeprefix("${RunbookUrl}#") in SECTIONS
+        assert runbook.removeprefix("${Runbook}") in SECTIONS
         assert alarm["ComparisonOperator"] == "GreaterThanThreshold"
         assert alarm["Threshold"] == 0
 
@@ -163,9 +162,8 @@ def test_the_alarm_on_dropped_events_names_first_what_drops_most(
 ) -> None:
     """Lambda counts an event whose last attempt failed: without retries, each error is one."""
     assert properties(resources, "ArbitrateEventInvokeConfig")["MaximumRetryAttempts"] == 0
-    first, second, *_ = properties(resources, "EventsDroppedAlarm")["AlarmDescription"][
-        "Fn::Sub"
-    ].split(". ")
+    text, _ = properties(resources, "EventsDroppedAlarm")["AlarmDescription"]["Fn::Sub"]
+    first, second, *_ = text.split(". ")
     assert "fail" in first
     assert "ArbitrateErrorsAlarm" in second
     told = (ROOT / "docs/runbook.md").read_text()

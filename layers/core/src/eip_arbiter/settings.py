@@ -26,7 +26,7 @@ _FORMS = {
     "TABLE_NAME": _NAME,
     "BUS_NAME": _NAME,
     "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
-    "RUNBOOK_URL": _NAME,
+    "RUNBOOK_URL": (".*", "a URL or empty"),
     "DRIFT_SECONDS": _NUMBER,
     "ROUTES": ("yes|no", "yes or no"),
     "ROUTES_ROLE": (".*", "a role or empty"),
@@ -51,9 +51,14 @@ class Settings:
     runbook_url: str = ""
 
     @property
+    def region(self) -> str:
+        """The stack's."""
+        return self.topic_arn.split(":")[3]
+
+    @property
     def options(self) -> str:
         """What a pasted command needs to find this stack."""
-        return f"--stack {self.stack_name} --region {self.topic_arn.split(':')[3]}"
+        return f"--stack {self.stack_name} --region {self.region}"
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:

@@ -78,7 +78,13 @@ class BusAndTopic:
 def mail(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
     """The fact, why, and what to type. A command has a line of its own."""
     parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Type:\n{detail['command']}"]
-    parts.append(f"Runbook: {settings.runbook_url}#{detail['runbook']}")
+    region, url = settings.region, settings.runbook_url
+    console = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
+    runbook = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
+    parts.append(
+        f"Clusters: {console}#dashboards:name={settings.stack_name}-{region}\n"
+        f"Runbook: {runbook}{detail['runbook']}"
+    )
     if kind == PROBLEM_BEGAN:
         silence = typed(detail["key"], {"verb": "silence"}, settings.options)
         parts.append(f"To silence it for a day:\n{silence}")
