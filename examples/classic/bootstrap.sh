@@ -42,6 +42,18 @@ read_settings() {
     esac
 }
 
+# Repeats a command for ten minutes: at a first boot, Debian's own upgrades hold the package locks.
+# apt's DPkg::Lock::Timeout is not enough: `apt-get update` and dpkg give up at once.
+patiently() {
+    tries=1
+    until sh -c "$1"; do
+        [ "$tries" -lt 120 ] || { say "'$1' failed 120 times. Fix the error above, then run: sh $0 all" >&2; return 1; }
+        [ "$tries" -gt 1 ] || say "'$1' failed; trying again for ten minutes"
+        tries=$((tries + 1))
+        sleep "${EIP_CLASSIC_RETRY_SECONDS:-5}"
+    done
+}
+
 install_packages() {
     missing=
     for package in $PACKAGES; do
@@ -55,15 +67,14 @@ install_packages() {
         printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d
         chmod 755 /usr/sbin/policy-rc.d
         export DEBIAN_FRONTEND=noninteractive
-        # shellcheck disable=SC2086 # a list of words
-        { apt-get update && apt-get install -y --no-install-recommends $missing; } ||
-            { rm -f /usr/sbin/policy-rc.d; fail "apt-get did not install$missing"; }
+        patiently "apt-get update && apt-get install -y --no-install-recommends$missing" ||
+            { rm -f /usr/sbin/policy-rc.d; exit 1; }
         rm -f /usr/sbin/policy-rc.d
     else
         say "the distribution's packages are here"
     fi
     [ -r "$PACKAGE" ] || fail "$PACKAGE is missing: the stack's user data fetches it"
-    dpkg --install "$PACKAGE"
+    patiently "dpkg --install $PACKAGE"
     # Before anything listens here: whoever reads the role's keys gets the cluster's key with them,
     # and can speak for this node.
     /usr/lib/eip-agent/metadata-guard start root eip-agent

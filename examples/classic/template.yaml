@@ -430,8 +430,8 @@ Resources:
         # A hop limit of 1 is enough for the agent; a container would need 2.
         MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1, InstanceMetadataTags: enabled}
         TagSpecifications:
-          # Only a launch template can tag the interface that is made with an instance, and the
-          # arbiter may associate an address with a tagged one only.
+          # CloudFormation may not pass this tag on. The arbiter names a node with one interface by
+          # its instance, and needs the tag only if IAM then asks for the interface too.
           - ResourceType: network-interface
             Tags: [{Key: "eip-arbiter:cluster", Value: !Ref ClusterId}]
         UserData:
@@ -453,8 +453,16 @@ Resources:
                 key_secret='${ClusterKey}'${OverlaySetting}
                 SETTINGS
                 export DEBIAN_FRONTEND=noninteractive
-                # The way to the internet may take a while longer than the boot.
-                command -v curl || until apt-get update && apt-get install -y curl; do sleep 10; done${CommandAgent}
+                # Debian's own upgrades hold the package locks for a while, and the internet may come late.
+                patiently() {
+                    for _ in $(seq 120); do
+                        sh -c "$1" && return
+                        sleep 5
+                    done
+                    echo "'$1' failed 120 times. Fix the error above, then run: sh $0" >&2
+                    return 1
+                }
+                command -v curl || patiently 'apt-get update && apt-get install -y curl'${CommandAgent}
                 package=/var/cache/eip-agent/eip-agent.deb
                 curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$package" '${AgentPackageUrl}'
                 echo "${AgentPackageSha256}  $package" | sha256sum --check
@@ -470,15 +478,17 @@ Resources:
 
                     overlay_address='${OverlayAddress}'
                   - ""
-                # Before the bootstrap, so that a node whose bootstrap fails can be looked at. Without
-                # it the text is the same as ever: another one would ask for new nodes.
+                # Before the bootstrap, so that a node whose bootstrap fails can be looked at. It
+                # connects by IPv6 (3.3.3270.0 and later), which a move of the address does not cut.
                 CommandAgent: !If
                   - HasSystemsManager
                   - !Sub |2-
 
                     curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o /var/cache/eip-agent/ssm-agent.deb \
                         "https://s3.${AWS::Region}.${AWS::URLSuffix}/amazon-ssm-${AWS::Region}/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb"
-                    dpkg --install /var/cache/eip-agent/ssm-agent.deb
+                    mkdir -p /etc/amazon/ssm
+                    echo '{"Agent": {"Region": "${AWS::Region}", "UseDualStackEndpoint": true}}' > /etc/amazon/ssm/amazon-ssm-agent.json
+                    patiently 'dpkg --install /var/cache/eip-agent/ssm-agent.deb'
                   - ""
 
   FirstNode:

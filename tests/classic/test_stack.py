@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import base64
+import json
+import re
 import subprocess
 from collections.abc import Iterator
 from ipaddress import ip_network
+from pathlib import Path
 
 import pytest
 from classic.stacks import PARAMETERS, ROOT, TEMPLATE, Classic, claim, deployed, say, user_data
@@ -37,14 +40,12 @@ def test_two_nodes_in_two_zones_have_the_addresses_that_were_asked_for(classic: 
         assert instance["MetadataOptions"]["InstanceMetadataTags"] == "enabled"
 
 
-def test_all_that_the_arbiter_may_touch_is_tagged_for_the_cluster(classic: Classic) -> None:
+def test_the_instances_and_the_address_are_tagged_for_the_cluster(classic: Classic) -> None:
     ec2 = classic.aws.client("ec2")
-    interfaces = [node.interface_id for node in classic.world.nodes.values()]
-    found = ec2.describe_network_interfaces(NetworkInterfaceIds=interfaces)["NetworkInterfaces"]
     (address,) = ec2.describe_addresses(PublicIps=[classic.stack.outputs["PublicAddress"]])[
         "Addresses"
     ]
-    tagged = [i["Tags"] for i in classic.instances()] + [i["TagSet"] for i in found]
+    tagged = [i["Tags"] for i in classic.instances()]
     for seen in (*tagged, address["Tags"]):
         assert tags(seen)["eip-arbiter:cluster"] == "web"
 
@@ -180,8 +181,6 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     assert managed not in classic.stack.resources["NodeRole"].properties["ManagedPolicyArns"]
     without = user_data(classic)
     assert "ssm" not in without
-    # Another text would ask for other nodes where the stack is updated.
-    assert "do sleep 10; done\npackage=/var/cache/eip-agent/eip-agent.deb\n" in without
     other = deploy_beside(
         classic.aws.site,
         TEMPLATE,
@@ -196,3 +195,22 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     assert package in text
     installed = text.index("dpkg --install /var/cache/eip-agent/ssm-agent.deb")
     assert text.index("apt-get install -y curl") < installed < text.index("classic-bootstrap all")
+    (settings,) = re.findall(
+        "echo '(.*)' > /etc/amazon/ssm/amazon-ssm-agent.json", text[:installed]
+    )
+    assert json.loads(settings)["Agent"] == {"Region": "eu-central-1", "UseDualStackEndpoint": True}
+    takes_a_lock = [line for line in text.splitlines() if re.search("apt-get|dpkg --install", line)]
+    assert ["patiently '" in line for line in takes_a_lock] == [True, True]
+
+
+@pytest.mark.parametrize(("failures", "status"), [(119, 0), (120, 1)])
+def test_the_user_data_repeats_a_command_but_not_for_ever(
+    classic: Classic, tmp_path: Path, failures: int, status: int
+) -> None:
+    (function,) = re.findall(r"(?ms)^patiently\(\) \{$.*?^\}$", user_data(classic))
+    script = f"set -eu; sleep() {{ :; }}\n{function}\n"
+    script += f"patiently 'echo >> tries; [ $(wc -l < tries) -gt {failures} ]'"
+    done = subprocess.run(
+        ["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60
+    )
+    assert (done.returncode, "then run: sh " in done.stderr) == (status, bool(status))

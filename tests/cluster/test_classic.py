@@ -1,8 +1,9 @@
 """The classic stack's own user data and bootstrap on real nodes, as far as namespaces go.
 
 What is real: the user data that the stack gave its instances, the package it fetches, the key it
-reads, the files it writes, Corosync with that key, Pacemaker, and what `pcs` sets. What is not: apt
-(the packages are here already), systemd (the units' commands are started by the test), and EC2.
+reads, the files it writes, Corosync with that key, Pacemaker, what `pcs` sets, and the locks of apt
+and dpkg. What is not: Debian's archive (the packages are here already), systemd (the units'
+commands are started by the test), and EC2, whose first zone lacks the instance type here.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import pytest
 from lab.cluster import config, enclosure, network
 from lab.cluster.real import RealCluster
 from lab.embedded.cloud import EmbeddedAws
+from lab.embedded.offerings import not_offered
 from lab.embedded.stack import deploy_beside
 from lab.embedded.world import StackWorld
 from lab.real_site import boot_agent, built_package
@@ -36,6 +38,17 @@ BOOTSTRAP = "/usr/lib/eip-agent/classic-bootstrap"
 COPY = "/var/cache/eip-agent/classic-bootstrap"
 SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent eip-classic-page"
 BEGINS = "classic-bootstrap: "
+LOG = "/var/log/cloud-init-output.log"
+INSTALL = "dpkg --install /var/cache/eip-agent/eip-agent.deb"
+DPKG_LOCK, LISTS_LOCK = "/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock"
+HOLDER = f"""
+import fcntl, pathlib, sys, time
+lock, log = open(sys.argv[1], "w"), pathlib.Path("{LOG}")
+fcntl.lockf(lock, fcntl.LOCK_EX)
+log.write_text("")
+while sys.argv[2] not in log.read_text():
+    time.sleep(0.05)
+"""
 
 
 @dataclass(frozen=True)
@@ -96,7 +109,8 @@ def classic(bare: RealCluster, package: tuple[str, str]) -> Iterator[Classic]:
     }
     template = ROOT / "examples/classic/template.yaml"
     with EmbeddedAws(ROOT / "template.yaml", work_dir=work, bind=network.AWS_ADDRESS) as aws:
-        stack = deploy_beside(aws.site, template, "classic", parameters)
+        with not_offered("t4g.micro", f"{aws.region}a"):
+            stack = deploy_beside(aws.site, template, "classic", parameters)
         instances = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
         world = StackWorld(aws, work / "metadata", "web", instances)
         with ThreadPoolExecutor(2) as pool:
@@ -120,8 +134,24 @@ def first_boot(cluster: RealCluster, aws: EmbeddedAws, world: StackWorld, name: 
         "EIP_AGENT_ENDPOINT_URL": aws.endpoint_url,
         "EIP_CLASSIC_RETRY_SECONDS": "0.5",
     }
-    done = node.run(["/var/tmp/user-data"], env=environment, check=False, seconds=60)  # noqa: S108
-    return done.stdout + done.stderr
+    if name == "n1":
+        hold(cluster, name, DPKG_LOCK, until="trying again")
+    return logged(cluster, name, "/var/tmp/user-data", environment)  # noqa: S108
+
+
+def hold(cluster: RealCluster, name: str, lock: str, until: str) -> None:
+    """Holds a lock as Debian's upgrades do, until the boot's log has these words."""
+    node = cluster.node(name)
+    node.path(LOG).unlink(missing_ok=True)
+    node.spawn(["/usr/bin/python3", "-c", HOLDER, lock, until], log="lock.log")
+    cluster.wait_until(node.path(LOG).exists, f"{lock} is held")
+    assert (node.disk / lock.lstrip("/")).exists(), "the node's own copy, not this machine's"
+
+
+def logged(cluster: RealCluster, name: str, command: str, environment: dict[str, str]) -> str:
+    node = cluster.node(name)
+    node.run(["sh", "-c", f"{command} > {LOG} 2>&1"], env=environment, check=False, seconds=120)
+    return node.path(LOG).read_text()
 
 
 def test_the_user_data_installs_and_configures_and_says_what_is_left_without_systemd(
@@ -131,6 +161,7 @@ def test_the_user_data_installs_and_configures_and_says_what_is_left_without_sys
         lines = [line for line in said.splitlines() if line.startswith(BEGINS)]
         assert lines == [
             f"{BEGINS}the distribution's packages are here",
+            *[f"{BEGINS}'{INSTALL}' failed; trying again for ten minutes"] * (name == "n1"),
             f"{BEGINS}this is {name} of web, at {ADDRESSES[name]}",
             f"{BEGINS}systemd does not run here: start {SERVICES}, then run: {COPY} cluster",
         ], said
@@ -265,3 +296,36 @@ def test_a_machine_with_neither_address_is_told_so(classic: Classic) -> None:
     conf = node.path("/etc/corosync/corosync.conf").read_text()
     assert ADDRESSES["n2"] in conf, "what was there stays"
     node.install("/etc/eip-classic.conf", settings)
+
+
+def test_the_wait_for_a_lock_ends_and_says_what_to_type(classic: Classic) -> None:
+    hold(classic.cluster, "n1", DPKG_LOCK, until="status")
+    command = f"({BOOTSTRAP} install; echo status $?)"
+    said = logged(classic.cluster, "n1", command, {"EIP_CLASSIC_RETRY_SECONDS": "0"})
+    assert said.splitlines()[-2:] == [
+        f"{BEGINS}'{INSTALL}' failed 120 times. Fix the error above, then run: sh {BOOTSTRAP} all",
+        "status 1",
+    ]
+
+
+def test_a_missing_package_is_installed_once_apts_lists_are_free(classic: Classic) -> None:
+    """From a fake archive on the node's disk, with an empty package of that name."""
+    node = classic.cluster.node("n2")
+    control = "Package: pcs\nVersion: 99\nArchitecture: all\nMaintainer: x\nDescription: fake\n"
+    node.install("/var/archive/pcs/DEBIAN/control", control)
+    archive = """
+        cd /var/archive && dpkg-deb --build pcs pcs.deb
+        { cat pcs/DEBIAN/control; echo "Filename: ./pcs.deb"; echo "Size: $(stat -c %s pcs.deb)"
+          echo "SHA256: $(sha256sum pcs.deb | cut -d ' ' -f 1)"; } > Packages
+        rm -rf /etc/apt/sources.list.d/* /etc/apt/apt.conf.d/* /var/lib/dpkg/info/pcs.*
+        echo 'deb [trusted=yes] file:/var/archive ./' > /etc/apt/sources.list
+        sed -i '/^Package: pcs$/,/^$/d' /var/lib/dpkg/status
+    """
+    node.run(["sh", "-ec", archive])
+    hold(classic.cluster, "n2", LISTS_LOCK, until="trying again")
+    said = logged(
+        classic.cluster, "n2", f"{BOOTSTRAP} install", {"EIP_CLASSIC_RETRY_SECONDS": "0.5"}
+    )
+    assert f"Could not get lock {LISTS_LOCK}" in said
+    assert node.run(["dpkg-query", "-W", "pcs"], check=False).stdout.split() == ["pcs", "99"], said
+    assert not node.path("/usr/sbin/policy-rc.d").exists()
