@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
+import ipaddress
 import re
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,9 +19,10 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from acceptance import plan
 from acceptance.clean_up import CleanUp
+from acceptance.outside import Outside
 from acceptance.packaging import Tools
 from acceptance.run import Account, Names
-from acceptance.waiting import AcceptanceError, Pace
+from acceptance.waiting import LIMIT_MINUTES, AcceptanceError, Pace
 from acceptance.whole import carry_out
 
 _CONFIG = Config(retries={"mode": "standard", "total_max_attempts": 5}, read_timeout=60)
@@ -57,12 +60,21 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     add("--dry-run", action="store_true", help="only say what would be done, and its cost")
     add("--clean-up", action="store_true", help="only remove what an earlier run left")
     add("--keep", action="store_true", help="leave everything there at the end, to look at it")
+    add("--resume", action="store_true", help="go on with the run whose report is in --report")
+    add("--minutes", type=int, default=LIMIT_MINUTES, help="the time limit (default: %(default)s)")
+    add("--client-address", type=ipaddress.IPv4Address, help="this machine's public IPv4 address")
     add("--report", type=Path, default=Path("acceptance-report"), help="the report's folder")
     parsed = parser.parse_args(given)
     if parsed.account and not _ACCOUNT.fullmatch(parsed.account):
         parser.error(f"--account {parsed.account}: an account has 12 digits")
     if not _NAME.fullmatch(parsed.name):
         parser.error(f"--name {parsed.name}: a letter, then up to 23 letters, digits and hyphens")
+    if parsed.minutes < 1:
+        parser.error(f"--minutes {parsed.minutes}: at least 1")
+    if parsed.resume and parsed.clean_up:
+        parser.error("--resume and --clean-up contradict each other")
+    if parsed.resume and not parsed.yes:
+        parser.error("--resume costs money as a run does: add --yes --account")
     if parsed.yes and parsed.dry_run:
         parser.error("--yes and --dry-run contradict each other")
     if parsed.yes and not parsed.account:
@@ -80,16 +92,28 @@ def account_of(session: Any, given: argparse.Namespace) -> Account:
     if not region:
         raise AcceptanceError("no region: --region, or AWS_DEFAULT_REGION")
 
+    @functools.cache
     def client(service: str) -> Any:
         config = _REGIONAL if service == "s3" else _CONFIG
         return session.client(service, region_name=region, config=config)
+
+    def ec2_as(keys: Mapping[str, Any]) -> Any:
+        return session.client(
+            "ec2",
+            region_name=region,
+            config=_CONFIG,
+            aws_access_key_id=keys["AccessKeyId"],
+            aws_secret_access_key=keys["SecretAccessKey"],
+            aws_session_token=keys["SessionToken"],
+        )
 
     caller = client("sts").get_caller_identity()
     if given.account and caller["Account"] != given.account:
         raise AcceptanceError(
             f"the keys are of account {caller['Account']} ({caller['Arn']}), not of {given.account}"
         )
-    return Account(client, Names(given.name, caller["Account"], region))
+    outside = Outside(str(given.client_address or ""))
+    return Account(client, Names(given.name, caller["Account"], region), {}, outside, ec2_as)
 
 
 def main(given: Sequence[str] | None = None, session: Any = None) -> int:
@@ -108,7 +132,15 @@ def main(given: Sequence[str] | None = None, session: Any = None) -> int:
             return clean_up(account, do_it=parsed.yes)
         packer = Tools(account.names.region, parsed.profile)
         packer.check()
-        return carry_out(account, packer, parsed.report, say=say, keep=parsed.keep)
+        return carry_out(
+            account,
+            packer,
+            parsed.report,
+            pace=Pace(whole=60.0 * parsed.minutes),
+            say=say,
+            keep=parsed.keep,
+            resume=parsed.resume,
+        )
     except (AcceptanceError, BotoCoreError, ClientError) as error:
         sys.stderr.write(f"acceptance: {error}\n")
         return _REFUSED

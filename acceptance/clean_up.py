@@ -5,6 +5,7 @@ Each thing is tried, whatever became of the ones before it.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -12,7 +13,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from acceptance.run import LOOSE_TAG, Account
+from acceptance.run import LOOSE_TAG, ROLE_POLICY, Account
 from acceptance.stacks import STACK_TAG, Stacks
 from acceptance.waiting import AcceptanceError, Pace, reason
 
@@ -41,15 +42,23 @@ class CleanUp:
         """What is there now, in the order in which it can be removed."""
         return [left for part in self._parts() for left in part()]
 
-    def remove(self) -> list[str]:
-        """Removes everything.
+    def remove(self, *, only_loose: bool = False) -> list[str]:
+        """Removes everything, or only what the measurements made outside the stacks.
 
         Returns:
             What could not be removed, each with the reason; empty where nothing is left.
         """
+        loose = self._addresses, self._interfaces
+        if only_loose:
+            return self._removed(*loose, self._role)
+        # The stacks need them gone. Only the second try counts: what was made or moved a moment
+        # before a run ended may be in EC2's lists only then.
+        self._removed(*loose)
+        return self._removed(*(part for part in self._parts() if part not in loose), *loose)
+
+    def _removed(self, *parts: Callable[[], Iterator[Left]]) -> list[str]:
         problems = []
-        # What was made a moment before a run ended may be in EC2's lists only now.
-        for part in (*self._parts(), self._addresses, self._interfaces):
+        for part in parts:
             try:
                 found = list(part())
             except Exception as error:  # noqa: BLE001 - the others still have to go
@@ -80,6 +89,7 @@ class CleanUp:
         return (
             self._addresses,
             self._interfaces,
+            self._role,
             self._nodes_stack,
             self._control_stack,
             self._tables,
@@ -96,7 +106,9 @@ class CleanUp:
             def release(allocation: str = found["AllocationId"]) -> None:
                 now = self._ec2.describe_addresses(AllocationIds=[allocation])["Addresses"][0]
                 if "AssociationId" in now:
-                    self._ec2.disassociate_address(AssociationId=now["AssociationId"])
+                    # It may be over already; the release says whether one is left.
+                    with contextlib.suppress(ClientError):
+                        self._ec2.disassociate_address(AssociationId=now["AssociationId"])
                 self._ec2.release_address(AllocationId=allocation)
 
             yield Left(f"the address {found['PublicIp']}", release)
@@ -110,6 +122,22 @@ class CleanUp:
                 self._ec2.delete_network_interface(NetworkInterfaceId=interface_id)
 
             yield Left(f"the interface {interface_id}", delete)
+
+    def _role(self) -> Iterator[Left]:
+        iam, name = self._account.client("iam"), self._names.role
+        try:
+            tags = iam.get_role(RoleName=name)["Role"].get("Tags", [])
+        except iam.exceptions.NoSuchEntityException:
+            return
+
+        def delete() -> None:
+            if {"Key": LOOSE_TAG, "Value": self._names.run} not in tags:
+                raise AcceptanceError("it does not have the tag of this run: left alone")
+            with contextlib.suppress(iam.exceptions.NoSuchEntityException):
+                iam.delete_role_policy(RoleName=name, PolicyName=ROLE_POLICY)
+            iam.delete_role(RoleName=name)
+
+        yield Left(f"the role {name}", delete)
 
     def _nodes_stack(self) -> Iterator[Left]:
         return self._stack(self._names.classic)

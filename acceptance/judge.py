@@ -1,21 +1,19 @@
-"""What was measured, against what the product was built to expect, and the settings that follow.
-
-Pure, but that the product is asked whether it takes a value.
-"""
+"""What was measured, against what the product was built to expect."""
 
 from __future__ import annotations
 
-import math
+import itertools
 import statistics
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
-from acceptance import product
+from acceptance.advice import METADATA_LAG_SECONDS, READ_SECONDS, START_TIMEOUT_SECONDS, fitting
+from acceptance.outside import Answer
 from acceptance.rows import Row, Verdict
 
-READ_SECONDS, MOVED_SECONDS, METADATA_LAG_SECONDS, START_TIMEOUT_SECONDS = 5, 60, 45, 60
-"""The product's defaults; a test compares them with its settings and its template."""
+MOVED_SECONDS = 60
+"""For so long the per-minute check ignores a moved address."""
 TOLD_SECONDS = 15
 """After so long the product believes what DescribeRouteTables shows."""
 FOLLOWED_SECONDS = 2.0
@@ -26,6 +24,9 @@ BACK_SECONDS = 300.0
 """AWS says that another address comes "within a few minutes" after the Elastic IP went."""
 INTERRUPTED_SECONDS = 1.0
 """A single lost packet is no interruption."""
+GAP_SECONDS = 30.0
+"""A failover of ten seconds, and the slowest packets that anybody has reported."""
+ALLOWED = "allowed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,15 +69,17 @@ def way(row_id: str, came: Outage, went: Outage) -> Row:
     both = zip((came.seconds, went.seconds), limits, strict=True)
     fine = all(seconds is not None and seconds < limit for seconds, limit in both)
     waited = {"came": came.waited, "went": went.waited}
-    return _fitting(Row(row_id, measured, good(fine), figures, waited))
+    return fitting(Row(row_id, measured, good(fine), figures, waited))
 
 
 def calls(row_id: str, seconds: Sequence[float]) -> Row:
-    """How long the calls of a move took."""
-    most = max(seconds)
-    measured = f"{len(seconds)} calls: median {statistics.median(seconds):.2f} s, most {most:.2f} s"
-    figures = {"median": statistics.median(seconds), "most": most}
-    return _fitting(Row(row_id, measured, good(most < READ_SECONDS), figures))
+    """How long the calls took. The median is judged: a single slow one is only made again."""
+    median, most = statistics.median(seconds), max(seconds)
+    measured = f"{len(seconds)} calls: median {median:.2f} s, most {most:.2f} s"
+    if slow := sum(one >= READ_SECONDS for one in seconds):
+        measured += f"; the arbiter would repeat {slow} of them"
+    figures = {"median": median, "most": most}
+    return fitting(Row(row_id, measured, good(median < READ_SECONDS), figures))
 
 
 def shown(row_id: str, seconds: Sequence[float | None], waited: float) -> Row:
@@ -129,7 +132,7 @@ def metadata_lag(came: float | None, went: float | None, waited: tuple[float, fl
     measured = f"that it came: {texts[0]}; that it went: {texts[1]}"
     figures = {"came": came, "went": went}
     waits = {"came": waited[0], "went": waited[1]}
-    return _fitting(Row("metadata_lag", measured, good(fine), figures, waits))
+    return fitting(Row("metadata_lag", measured, good(fine), figures, waits))
 
 
 def metadata_alone(asked: int, silent: int, apart_seconds: float) -> Row:
@@ -151,15 +154,38 @@ def identity(answer: str) -> Row:
     return Row("identity", answer, good("AccessDenied" in answer))
 
 
-def untagged(doctor: Mapping[str, Any]) -> Row:
-    """What `doctor` said while the standby's interface had no tag."""
-    told = [
-        c["sentence"]
-        for c in doctor["checks"]
-        if c["check"] in ("node", "failover") and not c["ok"]
-    ]
-    measured = "; ".join(told) or "nothing: the dry run was allowed"
-    return Row("untagged", measured, good("UnauthorizedOperation" in measured))
+def policy(row_id: str, expected: str, *answers: tuple[str, str]) -> Row:
+    """What EC2 said to each call and to its dry run, on which `doctor` relies."""
+    texts = [real if real == dry else f"{real}, but its dry run: {dry}" for real, dry in answers]
+    measured = "; ".join(dict.fromkeys(texts))
+    return Row(row_id, measured, good(measured == expected))
+
+
+def gap(row_id: str, answers: Sequence[Answer], target: str, began: float, waited: float) -> Row:
+    """The longest time without a page, from the last one before the failover began."""
+    times = sorted(answer.at for answer in answers)
+    there = [answer.at for answer in answers if answer.node == target]
+    if not there:
+        measured = f"no page of {target} came in {waited:.0f} s"
+        return Row(row_id, measured, "otherwise", {"gap": None, "back": None})
+    # The former node answers until EC2 has taken the address from it.
+    since = max((at for at in times if at <= began), default=times[0])
+    pairs = itertools.pairwise(at for at in times if at >= since)
+    longest, back = max((b - a for a, b in pairs), default=0.0), min(there) - began
+    measured = f"{longest:.1f} s without a page; {target} answered {back:.1f} s after the cause"
+    return Row(
+        row_id, measured, good(max(longest, back) < GAP_SECONDS), {"gap": longest, "back": back}
+    )
+
+
+def reach(seconds: Sequence[float | None], waited: float) -> Row:
+    """From the answer of AssociateAddress to the first page; None where none came."""
+    known = [one for one in seconds if one is not None]
+    if len(known) < len(seconds):
+        return Row("reach", f"no page came in {waited:.0f} s", "otherwise", {"most": None})
+    figures = {"least": min(known), "median": statistics.median(known), "most": max(known)}
+    measured = f"{len(known)} moves: " + ", ".join(f"{k} {v:.1f} s" for k, v in figures.items())
+    return Row("reach", measured, good(max(known) < MAPPING_SECONDS), figures)
 
 
 def page(html: Any, nodes: Sequence[str]) -> Row:
@@ -202,73 +228,3 @@ def search(found: Mapping[str, float], messages: Sequence[str]) -> Row:
 def good(is_good: bool) -> Verdict:
     """The verdict on what was measured."""
     return "as expected" if is_good else "otherwise"
-
-
-@dataclass(frozen=True, slots=True)
-class Setting:
-    """A value to set, beside the default and the reason; None where no value can be advised."""
-
-    name: str
-    default: int
-    value: int | None
-    why: str
-
-
-@dataclass(frozen=True, slots=True)
-class _Asked:
-    """Which rows' figures a setting follows from: twice the most of them, and `more` seconds."""
-
-    name: str
-    default: int
-    step: int
-    row_ids: tuple[str, ...]
-    keys: tuple[str, ...]
-    more: int = 0
-
-
-_ASKED = (
-    _Asked("EC2_READ_SECONDS", READ_SECONDS, 1, ("associate", "replace_route"), ("most",)),
-    _Asked("metadata_lag_seconds", METADATA_LAG_SECONDS, 5, ("metadata_lag",), ("came", "went")),
-    _Asked("start timeout", START_TIMEOUT_SECONDS, 10, ("way_ipv4",), ("came",), 20),
-)
-_NO_FIT = "does not fit this account's EC2: please open an issue"
-
-
-def settings(rows: Mapping[str, Row]) -> list[Setting]:
-    """The values that the figures ask for, each of them one that the product takes.
-
-    One run proves no maximum, so twice what was seen is asked for, and never less than the default.
-    """
-    return [_setting(asked, rows) for asked in _ASKED]
-
-
-def _setting(asked: _Asked, rows: Mapping[str, Row]) -> Setting:
-    given = [rows[row_id] for row_id in asked.row_ids if row_id in rows]
-    measured = [row for row in given if row.figures]
-    if not measured:
-        why = f"{asked.row_ids[0]}: {given[0].verdict if given else 'not measured'}"
-        return Setting(asked.name, asked.default, None, why)
-    row = max(measured, key=lambda row: max(figure or 0.0 for figure in row.figures.values()))
-    ran_out = [row.waited[key] for key in asked.keys if row.figures[key] is None]
-    known = [figure for key in asked.keys if (figure := row.figures[key]) is not None]
-    most = max(known + ran_out)
-    least = 2 * most + asked.more
-    value = max(asked.default, math.ceil(least / asked.step) * asked.step)
-    refused = product.problems(asked.name, value)
-    if ran_out:
-        what = _NO_FIT if refused else "how much more is not known: please open an issue"
-        why = f"more than {least:.0f} s: {row.id} was not over after {max(ran_out):.0f} s"
-        return Setting(asked.name, asked.default, None, f"{why}; {what}")
-    why = f"twice {most:.2f} s ({row.id})" + (f" and {asked.more} s" if asked.more else "")
-    if refused:
-        why = f"{why}, {value}, is refused: {'; '.join(refused)}. It {_NO_FIT}"
-    return Setting(asked.name, asked.default, None if refused else value, why)
-
-
-def _fitting(row: Row) -> Row:
-    """The row, "otherwise" where the product takes no value that it asks for."""
-    for asked in _ASKED:
-        if row.id in asked.row_ids and _NO_FIT in _setting(asked, {row.id: row}).why:
-            measured = f"{row.measured}: {asked.name} {_NO_FIT}"
-            return replace(row, measured=measured, verdict="otherwise")
-    return row

@@ -8,7 +8,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from acceptance.waiting import AcceptanceError, Pace
+from acceptance.waiting import AcceptanceError, Pace, SilentError
 
 _UNDER_WAY = {"Pending", "InProgress", "Delayed"}
 
@@ -16,11 +16,13 @@ _UNDER_WAY = {"Pending", "InProgress", "Delayed"}
 class Nodes:
     """Runs commands on instances that the Systems Manager knows.
 
-    A node that has no way to AWS just now takes its command later: that is waited for.
+    A node that has no way to AWS just now takes its command later: that is waited for. Once it
+    was waited for in vain, the next commands get a short wait, until it answers again.
     """
 
     def __init__(self, ssm: Any, pace: Pace) -> None:
         self._ssm, self._pace = ssm, pace
+        self._silent: set[str] = set()
 
     def await_online(self, instances: Sequence[str], say: Callable[[str], None]) -> None:
         """Waits until each instance's agent has registered."""
@@ -32,10 +34,7 @@ class Nodes:
             return {i["InstanceId"] for i in found if i["PingStatus"] == "Online"} == set(instances)
 
         say("waiting for the nodes to boot")
-        what = (
-            f"the Systems Manager knows {' and '.join(instances)}; their console output says what "
-            "the first boot did (aws ec2 get-console-output)"
-        )
+        what = f"the Systems Manager knows {' and '.join(instances)}"
         self._pace.until(online, what, self._pace.boot)
 
     def run(self, instance: str, *commands: str, seconds: float | None = None) -> str:
@@ -45,6 +44,8 @@ class Nodes:
             AcceptanceError: They failed, or did not end in time; the message says what they said.
         """
         limit = self._pace.command if seconds is None else seconds
+        if instance in self._silent:
+            limit = min(limit, self._pace.came)
         sent = self._ssm.send_command(
             InstanceIds=[instance],
             DocumentName="AWS-RunShellScript",
@@ -55,11 +56,15 @@ class Nodes:
         deadline = time.monotonic() + limit + self._pace.look
         while (ended := self._ended(sent, instance)) is None:
             if time.monotonic() > deadline:
-                raise AcceptanceError(f"{instance} did not answer in {limit:.0f} s: {shown}")
+                self._silent.add(instance)
+                raise SilentError(f"{instance} did not answer in {limit:.0f} s: {shown}")
             time.sleep(self._pace.look)
+        is_silent = ended["Status"] == "TimedOut"
+        (self._silent.add if is_silent else self._silent.discard)(instance)
         if ended["Status"] != "Success":
             said = ended["StandardErrorContent"].strip()[-600:]
-            raise AcceptanceError(f"{instance}: {ended['StatusDetails']}: {shown}: {said}")
+            kind = SilentError if is_silent else AcceptanceError
+            raise kind(f"{instance}: {ended['StatusDetails']}: {shown}: {said}")
         return str(ended["StandardOutputContent"])
 
     def _ended(self, command: str, instance: str) -> Any:

@@ -12,17 +12,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
-from acceptance.run import CLUSTER, OVERLAY_ADDRESS, Names
+from botocore.exceptions import ClientError
+
+from acceptance.run import CLUSTER, INSTANCE_TYPE, OVERLAY_ADDRESS, Names
 from acceptance.stacks import MAX_BODY
 from acceptance.waiting import AcceptanceError
 
 ROOT = Path(__file__).parents[1]
+CLASSIC = ROOT / "examples/classic/template.yaml"
 SAM = ROOT / ".venv-sam/bin/sam"
 _TOOL_SECONDS = 600
 _PACKAGE_SECONDS = 3 * 3600
 """How long a node may fetch its package: its first boot is a few minutes away."""
-NOWHERE = "127.0.0.1/32"
-"""From where SSH and the web page may be reached: from nowhere."""
 
 
 class Packer(Protocol):
@@ -95,7 +96,11 @@ class Tools:
 def make_bucket(s3: Any, names: Names) -> None:
     """The run's own bucket, which nobody else can read."""
     where: dict[str, Any] = {"CreateBucketConfiguration": {"LocationConstraint": names.region}}
-    s3.create_bucket(Bucket=names.bucket, **({} if names.region == "us-east-1" else where))
+    try:
+        s3.create_bucket(Bucket=names.bucket, **({} if names.region == "us-east-1" else where))
+    except ClientError as error:
+        if error.response["Error"]["Code"] != "BucketAlreadyOwnedByYou":
+            raise
 
 
 def template_of(s3: Any, bucket: str, file: Path) -> Mapping[str, str]:
@@ -109,7 +114,14 @@ def template_of(s3: Any, bucket: str, file: Path) -> Mapping[str, str]:
     return {"TemplateURL": str(url).partition("?")[0]}
 
 
-def classic_parameters(s3: Any, names: Names, package: Path) -> dict[str, str]:
+def admin_cidr(client: str) -> str:
+    """From where the web page may be reached: from the client, or from nowhere."""
+    return f"{client or '127.0.0.1'}/32"
+
+
+def classic_parameters(
+    s3: Any, names: Names, package: Path, client: str, zones: tuple[str, str]
+) -> dict[str, str]:
     """The parameters of the nodes' stack; the package is in the bucket afterwards."""
     content = package.read_bytes()
     s3.put_object(Bucket=names.bucket, Key=package.name, Body=content)
@@ -121,7 +133,10 @@ def classic_parameters(s3: Any, names: Names, package: Path) -> dict[str, str]:
         "ClusterId": CLUSTER,
         "AgentPackageUrl": str(url),
         "AgentPackageSha256": hashlib.sha256(content).hexdigest(),
-        "AdminCidr": NOWHERE,
+        "AdminCidr": admin_cidr(client),
+        "InstanceType": INSTANCE_TYPE,
+        "FirstZone": zones[0],
+        "SecondZone": zones[1],
         "SystemsManager": "yes",
         "OverlayAddress": OVERLAY_ADDRESS,
     }

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from acceptance.order import STEPS
+from acceptance.order import FIRST, STEPS
 from acceptance.run import Names
+from acceptance.waiting import LIMIT_MINUTES
 
 HOURS = 1.0
-"""What is paid for: a run takes about 45 minutes, and AWS begins many an hour anew."""
+"""What is paid for: a run takes less than an hour, and AWS begins many an hour anew."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +42,7 @@ MADE = (
     Made(
         "Lambda, DynamoDB, EventBridge, SNS, SQS, S3, logs, for some thousand calls", 1, once=0.05
     ),
-    Made("moves of an Elastic IP, below the 100 a month that are free", 30),
+    Made("moves of an Elastic IP, below the 100 a month that are free", 50),
     Made("VPC, subnets, route tables, security groups, roles, two interfaces for a minute", 1),
 )
 
@@ -52,8 +53,8 @@ def cost() -> float:
 
 
 def minutes() -> float:
-    """Making and deleting the stacks, and all steps."""
-    return 10 + sum(step.minutes for step in STEPS) + 6
+    """All steps, and the clean-up: estimates, since nobody has run it at AWS."""
+    return sum(step.minutes for step in (*FIRST, *STEPS)) + 6
 
 
 def text(names: Names) -> str:
@@ -61,16 +62,17 @@ def text(names: Names) -> str:
     lines = [
         f"Account {names.account}, region {names.region}.",
         "",
-        f"Makes, for about {minutes():.0f} minutes:",
+        f"Makes, for about {minutes():.0f} minutes (it stops measuring after {LIMIT_MINUTES}):",
         f"  bucket {names.bucket}: the functions' code and the agent's package",
         f"  stack {names.control}: the product, from template.yaml by sam build and sam package",
         f"  stack {names.classic}: nodes and network, from examples/classic/template.yaml",
         f"  queue {names.queue}: subscribes to the notices",
         "  an Elastic IP, two network interfaces and a route of its own",
+        f"  role {names.role}: a copy of the functions' policy for addresses",
         "",
-        "Then it",
+        "It reads the quotas first (quotas). Then it",
     ]
-    lines += [f"  {step.does} ({', '.join(step.rows)})" for step in STEPS]
+    lines += [f"  {step.does} ({', '.join(step.rows)})" for step in (*FIRST, *STEPS)]
     lines += ["", "and deletes all of it, the state table too, also if it fails or is stopped.", ""]
     lines.append(
         "Costs, by the published prices of us-east-1 (look them up before you rely on them):"

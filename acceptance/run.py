@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from pathlib import Path
+from typing import Any, NoReturn
 
 from acceptance.nodes import Nodes
+from acceptance.on_node import commands
+from acceptance.outside import Outside
 from acceptance.rows import Row
 from acceptance.stacks import Stacks
-from acceptance.waiting import AcceptanceError, Pace
+from acceptance.waiting import AcceptanceError, NeedsError, Pace
 
 CLUSTER = "acceptance"
+INSTANCE_TYPE = "t4g.micro"
 RESOURCE = "eip"
 RESOURCES = (RESOURCE, "vip")
 """Of the Elastic IP and of the overlay address: the nodes' stack has them in one group."""
@@ -23,6 +28,14 @@ TABLES = ("Routes", "FirstClientRoutes", "SecondClientRoutes")
 CLUSTER_TAG = "eip-arbiter:cluster"
 LOOSE_TAG = "eip-arbiter-acceptance-part"
 """On what the run makes outside the stacks."""
+ROLE_POLICY = "addresses"
+"""The policy by which the functions move addresses; the run's own role has a copy."""
+NETWORK = Path(__file__).with_name("network.yaml")
+_REFUSED = "UnauthorizedOperation"
+
+
+def _not_given(*_: Any) -> NoReturn:
+    raise AcceptanceError("this run was not given what the step works with")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,17 +66,25 @@ class Names:
         """The queue that the notices come to."""
         return f"{self.run}-notices"
 
+    @property
+    def role(self) -> str:
+        """The role with a copy of the functions' policy. IAM has no regions."""
+        return f"{self.run}-{self.region}-policy"
+
 
 @dataclass(frozen=True, slots=True)
 class Account:
     """An account and a region, and what this one cannot show.
 
-    `blind`: the ids of the rows that cannot be seen here, and why not.
+    `blind`: the ids of the rows that cannot be seen here, and why not. `ec2_as` makes a client
+    from the credentials of a role.
     """
 
     client: Callable[[str], Any]
     names: Names
     blind: Mapping[str, str] = field(default_factory=dict)
+    outside: Outside = field(default_factory=Outside)
+    ec2_as: Callable[[Mapping[str, Any]], Any] = _not_given
 
 
 @dataclass
@@ -76,6 +97,12 @@ class Run:
     rows: dict[str, Row] = field(default_factory=dict)
     own_address: str = ""
     """The allocation id of the address to measure with, once there is one."""
+    ill_since: str = ""
+    """The row after which the cluster was waited for in vain."""
+    control_template: Callable[[], Path] = _not_given
+    agent_package: Callable[[], Path] = _not_given
+    save: Callable[[], object] = lambda: None
+    """Writes the rows down, for a run that is resumed."""
 
     def __post_init__(self) -> None:
         client = self.account.client
@@ -87,6 +114,47 @@ class Run:
     def names(self) -> Names:
         """What everything is called."""
         return self.account.names
+
+    def has(self, row_id: str) -> bool:
+        """Whether that row is answered."""
+        return row_id in self.rows and self.rows[row_id].is_answered
+
+    def need(self, *row_ids: str) -> None:
+        """Goes on only if these rows are answered.
+
+        Raises:
+            NeedsError: One is not; it names the row that is the first cause.
+        """
+        for row_id in row_ids:
+            if not self.has(row_id):
+                said = self.rows[row_id].measured if row_id in self.rows else ""
+                raise NeedsError(said.split("`")[1] if said.startswith("needs `") else row_id)
+
+    def network(self) -> dict[str, str]:
+        """The resources of the nodes' stack, or of a bare network in its place where it failed."""
+        name = self.names.classic
+        if not self.stacks.is_whole(name):
+            self.stacks.delete(name)
+            self.stacks.make(name, {"TemplateBody": NETWORK.read_text()}, {})
+        return self.stacks.resources(name)
+
+    def untagged(self, ids: Sequence[str]) -> list[str]:
+        """Those of these instances or interfaces that do not have the cluster's tag."""
+        asked = {"resource-id": list(ids), "key": [CLUSTER_TAG]}
+        found = self.account.client("ec2").describe_tags(
+            Filters=[{"Name": name, "Values": values} for name, values in asked.items()]
+        )["Tags"]
+        return [one for one in ids if one not in {tag["ResourceId"] for tag in found}]
+
+    def tag(self, ids: Sequence[str]) -> None:
+        """Gives them the cluster's tag."""
+        if ids:
+            tags = [{"Key": CLUSTER_TAG, "Value": CLUSTER}]
+            self.account.client("ec2").create_tags(Resources=list(ids), Tags=tags)
+
+    def untag(self, ids: Sequence[str]) -> None:
+        """Takes it off."""
+        self.account.client("ec2").delete_tags(Resources=list(ids), Tags=[{"Key": CLUSTER_TAG}])
 
     def instances(self) -> dict[str, str]:
         """The two nodes: Pacemaker's name -> instance id."""
@@ -133,13 +201,22 @@ class Run:
         return [made[table] for table in TABLES]
 
     def holder(self) -> tuple[str, str]:
-        """The node that holds the Elastic IP, and the other one."""
-        address = addresses_in(self.operate("status"))[RESOURCE]
-        names = list(self.instances())
-        if address["holder"] not in names:
-            raise AcceptanceError(f"the address is with nobody: {address['now']['sentence']}")
-        names.remove(address["holder"])
-        return address["holder"], names[0]
+        """The node that has the Elastic IP, and the other one; n1 first where neither has it."""
+        try:
+            holder = addresses_in(self.operate("status"))[RESOURCE]["holder"]
+        except (AcceptanceError, KeyError):
+            holder = None
+        return ("n2", "n1") if holder == "n2" else ("n1", "n2")
+
+    def trouble(self) -> str:
+        """Why a failover would not work now, in the product's words; empty where it would."""
+        try:
+            answer = self.operate("doctor")
+            if answer["outcome"] != "ok":
+                return str(answer["sentence"])
+            return "" if self._runs_on_one_of_both() else "The service has not started yet."
+        except AcceptanceError as error:
+            return str(error)
 
     def await_well(self, seconds: float | None = None) -> None:
         """Waits until the product says that a failover would work now.
@@ -147,21 +224,42 @@ class Run:
         Raises:
             AcceptanceError: It does not; the message has what it says.
         """
-        said = ["the cluster has not been heard of"]
+        if not self.pace.within(lambda: not self.trouble(), seconds or self.pace.ready):
+            raise AcceptanceError(f"the cluster is not healthy: {self.trouble()}")
 
-        def well() -> bool:
-            try:
-                answer = self.operate("doctor")
-                said[0] = answer["sentence"]
-                return bool(answer["outcome"] == "ok") and self._runs_on_one_of_both()
-            except AcceptanceError as error:
-                said[0] = str(error)
-                return False
+    def get_well(self, seconds: float) -> tuple[str, str]:
+        """Waits for a healthy cluster; where none comes, does what a person would, and waits again.
 
-        try:
-            self.pace.until(well, "the product is well", seconds or self.pace.ready)
-        except AcceptanceError as error:
-            raise AcceptanceError(f"{error}; it says: {said[0]}") from error
+        Returns:
+            The trouble and what was done about it; both empty where it needed no help.
+        """
+        said = [""]
+
+        def is_decided() -> bool:
+            said[0] = self.trouble()
+            return not said[0] or _REFUSED in said[0]  # a refusal does not pass by itself
+
+        self.pace.within(is_decided, seconds)
+        if not said[0]:
+            return "", ""
+        self.say(f"the cluster is not healthy: {said[0]}")
+        instances, done = list(self.instances().values()), []
+        if _REFUSED in said[0] and (bare := self.untagged([*map(self.interface, instances)])):
+            self.tag(bare)
+            done.append("tagged the interfaces")
+        if self.has("boot") and self._forget(instances):
+            done.append("cleaned up Pacemaker's failures")
+        if done:
+            self.pace.within(lambda: not self.trouble(), self.pace.ready)
+        return said[0], " and ".join(done) or "waited"
+
+    def _forget(self, instances: Sequence[str]) -> bool:
+        """Lifts Pacemaker's bans, on the first node that takes the command."""
+        for instance in instances:
+            with contextlib.suppress(AcceptanceError):
+                self.nodes.run(instance, commands.clear(RESOURCE), commands.FORGET_FAILURES)
+                return True
+        return False
 
     def _runs_on_one_of_both(self) -> bool:
         """Whether the holder's start has ended: the doctor calls a node well that still waits."""

@@ -71,9 +71,14 @@ class Stacks:
         self._await_made(stack)
 
     def change(self, stack: str, parameter: str, value: str) -> None:
-        """Changes one parameter of a stack and waits."""
-        self._say(f"changing the stack {stack}: {parameter}={value}")
+        """Changes one parameter of a stack and waits, unless it has that value."""
         there = self.find(stack) or {"Parameters": []}
+        if any(
+            (p["ParameterKey"], p["ParameterValue"]) == (parameter, value)
+            for p in there["Parameters"]
+        ):
+            return
+        self._say(f"changing the stack {stack}: {parameter}={value}")
         same = [p["ParameterKey"] for p in there["Parameters"] if p["ParameterKey"] != parameter]
         kept = [{"ParameterKey": key, "UsePreviousValue": True} for key in same]
         self._cloudformation.update_stack(
@@ -83,6 +88,13 @@ class Stacks:
             Capabilities=_CAPABILITIES,
         )
         self._await_made(stack)
+
+    def is_whole(self, stack: str) -> bool:
+        """Whether a stack is there and can be used, once CloudFormation is done with it."""
+        self._pace.within(
+            lambda: not str(self._status(stack)).endswith("_IN_PROGRESS"), self._pace.stack
+        )
+        return self._status(stack) in _MADE and self.is_ours(self.find(stack) or {})
 
     def outputs(self, stack: str) -> dict[str, str]:
         """The outputs of a stack that is there."""

@@ -10,6 +10,8 @@ from typing import TypeVar
 from botocore.exceptions import BotoCoreError, ClientError
 
 Found = TypeVar("Found")
+LIMIT_MINUTES = 90
+"""After so long a run stops measuring and cleans up."""
 
 
 class AcceptanceError(Exception):
@@ -18,6 +20,17 @@ class AcceptanceError(Exception):
 
 class TooLateError(AcceptanceError):
     """What was waited for did not come in time."""
+
+
+class SilentError(AcceptanceError):
+    """A node does not take its command."""
+
+
+class NeedsError(AcceptanceError):
+    """A row cannot be measured because of what another one has found."""
+
+    def __init__(self, row_id: str) -> None:
+        super().__init__(f"needs `{row_id}`")
 
 
 def reason(error: Exception) -> str:
@@ -35,7 +48,7 @@ class Pace:
     look: float = 0.5
     stack: float = 900.0
     boot: float = 900.0
-    ready: float = 900.0
+    ready: float = 300.0
     command: float = 900.0
     lead: float = 5.0
     came: float = 45.0
@@ -45,7 +58,21 @@ class Pace:
     names: float = 90.0
     failover: float = 180.0
     follow: float = 10.0
+    tags: float = 60.0
+    client: float = 60.0
+    whole: float = 60.0 * LIMIT_MINUTES
     moves: int = 20
+
+    def within(
+        self, look: Callable[[], object], seconds: float, every: float | None = None
+    ) -> bool:
+        """Whether `look` finds something in time, where that it does not is an answer too."""
+        deadline = time.monotonic() + seconds
+        while not look():
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(self.poll if every is None else every)
+        return True
 
     def until(
         self,

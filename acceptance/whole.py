@@ -5,25 +5,24 @@ from __future__ import annotations
 import contextlib
 import signal
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import FrameType
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from acceptance import order, report
 from acceptance.clean_up import CleanUp
-from acceptance.measures.notices import queue_url
-from acceptance.on_node import commands
-from acceptance.packaging import ROOT, Packer, classic_parameters, make_bucket, template_of
+from acceptance.measures import room
+from acceptance.packaging import Packer
+from acceptance.rows import not_measured
 from acceptance.run import Account, Run
 from acceptance.waiting import AcceptanceError, Pace, reason
 
-CLASSIC = ROOT / "examples/classic/template.yaml"
-CONTROL = {"OverlayAddresses": "yes"}
-"""The parameters of the product's stack."""
-_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_TIME_IS_UP = signal.SIGUSR1
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, _TIME_IS_UP)
+_KEPT = "everything, because of --keep: run with --clean-up"
+_RUNNING = "the run has not ended: if it broke, run with --resume or --clean-up"
 
 
 class StoppedError(BaseException):
@@ -31,10 +30,11 @@ class StoppedError(BaseException):
 
 
 @contextlib.contextmanager
-def stoppable(say: Callable[[str], None]) -> Iterator[Callable[[], None]]:
+def stoppable(say: Callable[[str], None], seconds: float) -> Iterator[Callable[[], None]]:
     """Signals raise `StoppedError`, once: what it yields has them only be told about from then on.
 
-    A second Ctrl-C would end the clean-up half way, and leave what costs money.
+    A second Ctrl-C would end the clean-up half way, and leave what costs money. After `seconds`
+    the run sends itself one, which ends any wait.
     """
     at_end = False
 
@@ -44,16 +44,23 @@ def stoppable(say: Callable[[str], None]) -> Iterator[Callable[[], None]]:
             say("still cleaning up: wait, or kill -9 and run again with --clean-up")
             return
         at_end = True
-        raise StoppedError(signal.Signals(number).name)
+        raise StoppedError(
+            "the time limit" if number == _TIME_IS_UP else signal.Signals(number).name
+        )
 
     def end() -> None:
         nonlocal at_end
         at_end = True
+        timer.cancel()
 
+    timer = threading.Timer(seconds, signal.pthread_kill, (threading.get_ident(), _TIME_IS_UP))
     before = {number: signal.signal(number, stop) for number in _SIGNALS}
+    timer.start()
     try:
         yield end
     finally:
+        end()
+        timer.join()
         for number, handler in before.items():
             signal.signal(number, handler)
 
@@ -66,6 +73,7 @@ def carry_out(
     pace: Pace | None = None,
     say: Callable[[str], None],
     keep: bool = False,
+    resume: bool = False,
     steps: tuple[order.Step, ...] = order.STEPS,
 ) -> int:
     """One run, from the first stack to the report.
@@ -77,30 +85,28 @@ def carry_out(
         pace: How long things may take; None for AWS's.
         say: Tells the person.
         keep: Leave everything there, for a look at the dashboard.
-        steps: What to measure.
+        resume: Go on with the run whose report is in the folder.
+        steps: What to measure once the stacks are made.
 
     Returns:
         The exit status: 0 where all is as expected, 1 where a row is not or the report could not
         be written, 3 where something is left in the account.
     """
     report.try_folder(folder)
-    pace = pace or Pace()
-    cleaning = CleanUp(account, pace, say)
-    if there := cleaning.find():
-        for left in there:
-            say(f"there already: {left.what}")
-        raise AcceptanceError("an earlier run is still here, or still runs: see --clean-up, --name")
-    began = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    run, left_over, is_written = Run(account, pace, say), list[str](), False
-    with stoppable(say) as no_more_signals:
+    run = Run(account, pace or Pace(), say)
+    cleaning = CleanUp(account, run.pace, say)
+    began = _begin(run, cleaning, folder, resume=resume)
+    run.save = lambda: _write(run, folder, began, [_RUNNING])
+    left_over, why = list[str](), "the run did not come to it"
+    with stoppable(say, run.pace.whole) as no_more_signals:
         try:
+            run.save()
             with tempfile.TemporaryDirectory() as work:
                 make(run, packer, Path(work))
             order.measure(run, steps)
         except StoppedError as stopped:
-            say(f"stopped by {stopped}")
-        except (AcceptanceError, BotoCoreError, ClientError) as error:
-            say(f"the run ends: {error}")
+            why = f"stopped by {stopped}"
+            say(why)
         finally:
             with contextlib.suppress(StoppedError):  # one that came in this very moment
                 no_more_signals()
@@ -112,52 +118,83 @@ def carry_out(
             # What costs money is told before anything else can go wrong.
             for problem in left_over:
                 say(f"LEFT IN THE ACCOUNT: {problem}")
-            for row in order.not_reached(run) if steps is order.STEPS else ():
-                run.rows[row.id] = row
-            is_written = _write(run, folder, began, left_over)
+            for row in (row for step in (*order.FIRST, *steps) for row in step.rows):
+                run.rows.setdefault(row, not_measured(row, why))
+            written = _write(run, folder, began, [_KEPT] if keep else left_over)
+            for path in written:
+                say(f"written: {path}")
     if left_over:
+        say("Something is left. With valid credentials, run again with --resume or --clean-up.")
         return 3
     verdicts = {row.verdict for row in run.rows.values()}
-    return 0 if is_written and verdicts <= {"as expected", "not seen here"} else 1
+    return 0 if written and verdicts <= {"as expected", "not seen here"} else 1
 
 
-def _write(run: Run, folder: Path, began: str, left_over: list[str]) -> bool:
-    """Writes the report; False where that failed, which must not hide what is left."""
+def _begin(run: Run, cleaning: CleanUp, folder: Path, *, resume: bool) -> str:
+    """Everything that can refuse a run, before it makes anything; returns when it began.
+
+    Raises:
+        AcceptanceError: It is refused; the message says what to type.
+    """
+    began = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    if resume:
+        began, run.rows = report.read(folder, run.names)
+        has_nodes = _is_usable(run, run.names.classic) and _nodes_run(run)
+        # New nodes need a new state table: the arbiter remembers the former ones.
+        is_usable = _is_usable(run, run.names.control) and (
+            has_nodes or run.stacks.find(run.names.classic) is None
+        )
+        if problems := cleaning.remove(only_loose=is_usable):
+            raise AcceptanceError(f"{'; '.join(problems)}. Remove that, then run with --resume.")
+        if is_usable and has_nodes:
+            _tag_again(run)
+            return began
+    elif there := cleaning.find():
+        for left in there:
+            run.say(f"there already: {left.what}")
+        raise AcceptanceError(
+            "An earlier run is still here, or still runs. Use --resume, --clean-up or --name."
+        )
+    run.rows["quotas"] = room.quotas(run.account)
+    room.zones(run.account)
+    return began
+
+
+def _is_usable(run: Run, stack: str) -> bool:
+    return run.stacks.is_whole(stack) and bool(run.stacks.outputs(stack))
+
+
+def _nodes_run(run: Run) -> bool:
+    ids = list(run.instances().values())
+    asked = {"instance-id": ids, "instance-state-name": ["running"]}
+    found = run.account.client("ec2").describe_instances(
+        Filters=[{"Name": name, "Values": values} for name, values in asked.items()]
+    )
+    return sum(len(each["Instances"]) for each in found["Reservations"]) == len(ids)
+
+
+def _tag_again(run: Run) -> None:
+    """Gives back the tags that a broken step took off. `doctor` tags an interface that needs it."""
+    if run.has("tags"):
+        instances = list(run.instances().values())
+        were_tagged = run.rows["tags"].figures["interfaces_tagged"]
+        run.tag([*instances, *(map(run.interface, instances) if were_tagged else ())])
+
+
+def _write(run: Run, folder: Path, began: str, left_over: list[str]) -> tuple[Path, ...]:
+    """Writes the report; no paths where that failed, which must not hide what is left."""
+    private = {run.account.outside.address(): "YOUR-ADDRESS", str(Path.home()): "~"}
+    private[run.names.account] = "ACCOUNT"
     try:
-        for path in report.write(folder, run.names, began, run.rows, left_over):
-            run.say(f"written: {path}")
+        whole = report.as_json(run.names, began, run.rows, left_over)
+        return report.write(folder, report.scrubbed(whole, private))
     except Exception as error:  # noqa: BLE001 - the run's rows and its exit status are told anyway
         run.say(f"the report could not be written; its rows are above: {reason(error)}")
-        return False
-    return True
+        return ()
 
 
 def make(run: Run, packer: Packer, work: Path) -> None:
-    """Makes both stacks and waits until a failover would work.
-
-    Raises:
-        AcceptanceError: It did not come so far; the message says why.
-    """
-    s3, names = run.account.client("s3"), run.names
-    run.say("packing the product and the agent")
-    make_bucket(s3, names)
-    template = packer.control(names.bucket, work)
-    run.stacks.make(names.control, template_of(s3, names.bucket, template), CONTROL)
-    parameters = classic_parameters(s3, names, packer.agent(work))
-    run.stacks.make(names.classic, template_of(s3, names.bucket, CLASSIC), parameters)
-    queue_url(run)  # before anything is announced
-    instances = list(run.instances().values())
-    run.nodes.await_online(instances, run.say)
-    run.say("waiting until the cluster runs and the product is well")
-    try:
-        run.await_well()
-    except AcceptanceError as error:
-        run.say(f"the first node's boot ended with:\n{_end_of_boot(run, instances[0])}")
-        raise AcceptanceError(f"the nodes did not get ready: {error}") from error
-
-
-def _end_of_boot(run: Run, instance: str) -> str:
-    try:
-        return run.nodes.run(instance, commands.END_OF_BOOT, seconds=60)
-    except AcceptanceError as error:
-        return str(error)
+    """Makes both stacks and waits until a failover would work; what fails of that is a row."""
+    run.control_template = lambda: packer.control(run.names.bucket, work)
+    run.agent_package = lambda: packer.agent(work)
+    order.measure(run, order.FIRST)

@@ -5,16 +5,18 @@ from __future__ import annotations
 import math
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
 from acceptance import judge
-from acceptance.measures import routes
+from acceptance.measures import addresses, routes
 from acceptance.on_node import commands
-from acceptance.rows import Row
+from acceptance.outside import Answer, asking
+from acceptance.rows import Row, failed
 from acceptance.run import RESOURCE, Run, addresses_in, serves
-from acceptance.waiting import AcceptanceError
+from acceptance.waiting import AcceptanceError, NeedsError
 
 _FAILURE = re.compile(r"<failure [^>]*>")
 _OPERATION, _NODE = re.compile(r'op_key="([^"]*)"'), re.compile(r'node="([^"]*)"')
@@ -29,7 +31,7 @@ def order(run: Run) -> list[Row]:
         run.operate("failover", resource=RESOURCE, target=standby, **asked)
         return began
 
-    return [_failover(run, "order", act)]
+    return _failover(run, "order", act)
 
 
 def switchover(run: Run) -> list[Row]:
@@ -38,12 +40,12 @@ def switchover(run: Run) -> list[Row]:
     def act(holder: str, standby: str) -> float:
         return _soon(run, holder, commands.move(RESOURCE, standby))
 
-    return [_failover(run, "switchover", act, then=commands.clear(RESOURCE))]
+    return _failover(run, "switchover", act, then=commands.clear(RESOURCE))
 
 
 def power_loss(run: Run) -> list[Row]:
     """The holder's kernel starts anew without a word."""
-    return [_failover(run, "power_loss", lambda holder, _: _soon(run, holder, commands.POWER_LOSS))]
+    return _failover(run, "power_loss", lambda holder, _: _soon(run, holder, commands.POWER_LOSS))
 
 
 def _soon(run: Run, node: str, command: str) -> float:
@@ -66,32 +68,76 @@ def moment_in(printed: str) -> float:
     return moment
 
 
-def _failover(run: Run, row_id: str, act: Callable[[str, str], float], then: str = "") -> Row:
+def _failover(run: Run, row_id: str, act: Callable[[str, str], float], then: str = "") -> list[Row]:
     """Waits until all is well, acts, and waits until the service runs on the other node.
 
     `act` takes the holder and the standby, and tells when its act is done. `then`: a command for
     the new holder, without which the former one could not take over again.
     """
-    run.say("waiting until the product is well")
-    run.await_well()
+    _need_well(run, row_id)
     holder, standby = run.holder()
     before = addresses_in(run.operate("status"))[RESOURCE]
+    address, instance = (
+        run.stacks.outputs(run.names.classic)["PublicAddress"],
+        run.instances()[standby],
+    )
     run.say(f"{row_id}: from {holder} to {standby}")
-    began = act(holder, standby)
-    served = run.pace.until(
-        lambda: time.time() if serves(run.operate("status"), standby) else None,
-        f"the service and its addresses are on {standby}",
-        run.pace.failover,
-        every=min(1.0, run.pace.look),
+    with asking(run.account.outside, address) as answers:
+        deaf = _deaf(run, answers)
+        began = act(holder, standby)
+        served = run.pace.until(
+            lambda: time.time() if serves(run.operate("status"), standby) else None,
+            f"the service and its addresses are on {standby}",
+            run.pace.failover,
+            every=min(1.0, run.pace.look),
+        )
+        if not deaf:
+            run.pace.within(lambda: answers[-1].node == standby, run.pace.client, run.pace.look)
+            run.sleep(run.pace.lead)  # the first page need not be the end of the gap
+    client_row = f"{row_id}_client"
+    client = (
+        failed(client_row, deaf)
+        if deaf
+        else judge.gap(client_row, answers, standby, began, time.time() - began)
     )
     granted = _granted(run, before["term"])
-    instance = run.instances()[standby]
     astray = routes.astray(run, run.interface(instance))
     if then:
         run.nodes.run(instance, then)
-    run.await_well()
-    banned, grant = _banned(run, instance), granted - began if granted else None
-    return judge.moved(row_id, grant, served - began, banned, astray)
+    trouble, helped = run.get_well(run.pace.ready)
+    banned = _banned(run, instance) if run.has("commands") else []
+    row = judge.moved(row_id, granted - began if granted else None, served - began, banned, astray)
+    if trouble:
+        run.ill_since = row_id if run.trouble() else ""
+        measured = f"{row.measured}; afterwards: {trouble} The run {helped}."
+        row = replace(row, measured=measured, verdict="otherwise")
+    return [row, client]
+
+
+def _need_well(run: Run, row_id: str) -> None:
+    """Goes on only with a healthy cluster, which is not waited for in vain twice.
+
+    Raises:
+        AcceptanceError: It is not healthy.
+    """
+    if not run.ill_since:
+        run.get_well(run.pace.ready)
+    if not run.pace.within(lambda: not run.trouble(), run.pace.lead):
+        if run.ill_since:
+            raise NeedsError(run.ill_since)
+        run.ill_since = row_id
+        raise AcceptanceError(f"the cluster was not healthy before: {run.trouble()}")
+    run.ill_since = ""
+
+
+def _deaf(run: Run, answers: Sequence[Answer]) -> str:
+    """Why the client cannot see this failover; empty where it gets the page."""
+    try:
+        addresses.need_client(run)
+        run.pace.until(answers.__len__, "this machine gets the page", run.pace.client, 0.05)
+    except AcceptanceError as error:
+        return str(error)
+    return ""
 
 
 def _banned(run: Run, instance: str) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -11,9 +10,9 @@ from typing import Any
 from acceptance import judge
 from acceptance.measures import addresses
 from acceptance.on_node import commands
-from acceptance.rows import Row
+from acceptance.rows import Row, not_measured
 from acceptance.run import OVERLAY_ADDRESS, Run
-from acceptance.waiting import AcceptanceError, TooLateError
+from acceptance.waiting import AcceptanceError, NeedsError
 
 OWN_ADDRESS = "10.98.0.10"
 """It has no tag, so that the arbiter leaves its route alone. The route goes with its table."""
@@ -25,13 +24,14 @@ _PROBE = "packets"
 
 def astray(run: Run, interface: str) -> list[str]:
     """The tables whose route for the overlay address does not lead there, once EC2 had its time."""
+    if run.has("describe_routes") and run.rows["describe_routes"].figures["most"] is None:
+        return []  # EC2 shows routes too late to say
 
     def found() -> list[str]:
-        leads = _leads(run, OVERLAY_ADDRESS)
+        leads = _leads(run, OVERLAY_ADDRESS, run.tables())
         return [table for table in run.tables() if leads.get(table) != interface]
 
-    with contextlib.suppress(TooLateError):
-        run.pace.until(lambda: not found(), "all tables lead there", run.pace.message)
+    run.pace.within(lambda: not found(), run.pace.message)
     return found()
 
 
@@ -39,17 +39,18 @@ def changes(run: Run) -> list[Row]:
     """Changes a route to and fro between two interfaces, looks each time, and then dry-runs."""
     ec2, route = run.account.client("ec2"), _own_route(run)
     places = [addresses.spare_interface(run), addresses.spare_interface(run)]
-    ec2.create_route(**route, NetworkInterfaceId=places[1])
+    _create(run, places[1])
 
     def leads_to(place: str) -> bool:
-        return _leads(run, OWN_ADDRESS).get(route["RouteTableId"]) == place
+        return _leads(run, OWN_ADDRESS, [route["RouteTableId"]]).get(route["RouteTableId"]) == place
 
     def lead(place: str) -> Callable[[], bool]:
         ec2.replace_route(**route, NetworkInterfaceId=place)
         return lambda: leads_to(place)
 
     calls, lags = addresses.to_and_fro(run, places, lead)
-    addresses.shown_after(lead(places[0]), run.pace.message)  # or what is late looks like a change
+    # Or what is late looks like a change.
+    is_shown = addresses.shown_after(lead(places[0]), run.pace.message) is not None
     answered = addresses.code(
         lambda: ec2.replace_route(**route, NetworkInterfaceId=places[1], DryRun=True)
     )
@@ -59,7 +60,9 @@ def changes(run: Run) -> list[Row]:
     return [
         judge.calls("replace_route", calls),
         judge.shown("describe_routes", lags, run.pace.message),
-        judge.dry_run_route(answered, stays=stays),
+        judge.dry_run_route(answered, stays=stays)
+        if is_shown and None not in lags
+        else not_measured("dry_run_route", str(NeedsError("describe_routes"))),
     ]
 
 
@@ -68,7 +71,7 @@ def packets(run: Run) -> list[Row]:
     ec2, route = run.account.client("ec2"), _own_route(run)
     holder, standby = (run.instances()[node] for node in run.holder())
     nowhere, there = addresses.spare_interface(run), run.interface(holder)
-    ec2.create_route(**route, NetworkInterfaceId=nowhere)
+    _create(run, nowhere)
     run.nodes.run(holder, commands.add_address(OWN_ADDRESS))
     total = run.pace.message + 2 * ROUNDS * run.pace.follow
     run.nodes.run(standby, commands.bring_probe())
@@ -104,7 +107,14 @@ def followed(
 
 
 def _own_route(run: Run) -> dict[str, str]:
-    return {"RouteTableId": run.tables()[0], "DestinationCidrBlock": f"{OWN_ADDRESS}/32"}
+    return {"RouteTableId": run.network()["Routes"], "DestinationCidrBlock": f"{OWN_ADDRESS}/32"}
+
+
+def _create(run: Run, interface: str) -> None:
+    """Makes the run's own route; a step that broke may have left it."""
+    ec2, route = run.account.client("ec2"), _own_route(run)
+    addresses.code(lambda: ec2.delete_route(**route))
+    ec2.create_route(**route, NetworkInterfaceId=interface)
 
 
 def _tidy(run: Run, *interfaces: str) -> None:
@@ -115,9 +125,9 @@ def _tidy(run: Run, *interfaces: str) -> None:
         ec2.delete_network_interface(NetworkInterfaceId=interface)
 
 
-def _leads(run: Run, address: str) -> dict[str, str]:
+def _leads(run: Run, address: str, tables: list[str]) -> dict[str, str]:
     """By table, the interface to which EC2 shows its route for an address."""
-    found = run.account.client("ec2").describe_route_tables(RouteTableIds=run.tables())
+    found = run.account.client("ec2").describe_route_tables(RouteTableIds=tables)
     return {
         table["RouteTableId"]: route.get("NetworkInterfaceId", "")
         for table in found["RouteTables"]

@@ -1,4 +1,4 @@
-"""What people look at: the product's own word, the dashboard, its metrics, the logs."""
+"""What people look at: the dashboard, its metrics, the logs."""
 
 from __future__ import annotations
 
@@ -14,12 +14,6 @@ from acceptance.run import CLUSTER, Run
 from acceptance.waiting import AcceptanceError
 
 
-def doctor(run: Run) -> list[Row]:
-    """The product's own checks, once both nodes have been heard."""
-    answer = run.operate("doctor")
-    return [Row("doctor", answer["sentence"], judge.good(answer["outcome"] == "ok"))]
-
-
 def widget(run: Run) -> list[Row]:
     """The page, as CloudWatch asks for it."""
     context = {
@@ -30,7 +24,10 @@ def widget(run: Run) -> list[Row]:
         "height": 600,
     }
     html = run.invoke("Widget", {"cluster": CLUSTER, "widgetContext": context})
-    return [judge.page(html, list(run.instances()))]
+    row = judge.page(html, list(run.instances()))
+    if row.verdict != "as expected":
+        run.need("doctor")  # the nodes may never have reported
+    return [row]
 
 
 def search(run: Run) -> list[Row]:
@@ -63,6 +60,31 @@ def search(run: Run) -> list[Row]:
         run.sleep(run.pace.poll)
 
 
+def event_latency(run: Run) -> list[Row]:
+    """EventBridge's own times from PutEvents to the invocation, of all reports of this run."""
+    bus, rule = run.stacks.resources(run.names.control)["ArbitrateNodeReport"].split("|")
+    metric = {
+        "Namespace": "AWS/Events",
+        "MetricName": "IngestionToInvocationStartLatency",
+        "Dimensions": [{"Name": "EventBusName", "Value": bus}, {"Name": "RuleName", "Value": rule}],
+    }
+    now, period = datetime.now(UTC), 3 * 3600
+    found = run.account.client("cloudwatch").get_metric_data(
+        MetricDataQueries=[
+            {"Id": name, "MetricStat": {"Metric": metric, "Period": period, "Stat": stat}}
+            for name, stat in {"median": "p50", "p99": "p99", "most": "Maximum"}.items()
+        ],
+        StartTime=now - timedelta(seconds=period - 300),
+        EndTime=now,
+    )["MetricDataResults"]
+    figures = {one["Id"]: max(one["Values"]) / 1000 for one in found if one["Values"]}
+    if "median" not in figures:
+        run.need("doctor")
+        raise AcceptanceError("CloudWatch has no IngestionToInvocationStartLatency of the rule")
+    measured = ", ".join(f"{name} {seconds:.3f} s" for name, seconds in figures.items())
+    return [Row("event_latency", measured, judge.good(figures["median"] < 1), figures)]
+
+
 def _expressions(body: Any) -> dict[str, str]:
     """The SEARCH expressions of a dashboard's graphs, by their labels."""
     return {
@@ -77,7 +99,7 @@ def logs(run: Run) -> list[Row]:
     """A decision of this run, by what the dashboard's query asks for."""
     group = run.stacks.resources(run.names.control)["ArbitrateLogs"]
     client = run.account.client("logs")
-    deadline = time.monotonic() + run.pace.metric
+    deadline = time.monotonic() + (run.pace.metric if run.has("doctor") else 0)
     while True:
         pages = client.get_paginator("filter_log_events").paginate(
             logGroupName=group, filterPattern='{ ($.level = "INFO") && ($.rule = "R*") }'
@@ -91,5 +113,6 @@ def logs(run: Run) -> list[Row]:
             measured = f"{line['rule']} at level {line['level']}, timestamp {stamp or 'missing'}"
             return [Row("logs", measured, judge.good(dated))]
         if time.monotonic() > deadline:
+            run.need("doctor")
             return [Row("logs", "no line with level INFO and a rule", "otherwise")]
         run.sleep(run.pace.poll)

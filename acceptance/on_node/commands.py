@@ -10,7 +10,10 @@ _FOLDER = "folder=${EIP_ACCEPTANCE_DIR:-/root}"
 _RUN = 'python3 -BIS "$folder/eip-acceptance.py"'
 
 LIST_CLUSTER = "crm_mon -1 --output-as=xml"
-END_OF_BOOT = "tail -n 15 /var/log/cloud-init-output.log"
+FORGET_FAILURES = "crm_resource --cleanup"
+BOOT = "cloud-init status; tail -n 15 ${EIP_ACCEPTANCE_DIR:-/var/log}/cloud-init-output.log; true"
+DOCTOR = "eip-agent doctor --json; true"
+"""Both end with a status other than 0 where they have something to say."""
 SOON_SECONDS = 5.0
 """Until a node does what cuts its own way to AWS. Its answer has to arrive before: one that is lost
 is sent again minutes later."""

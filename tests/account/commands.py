@@ -11,6 +11,7 @@ import itertools
 import os
 import signal
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -29,6 +30,20 @@ _SETSID = """#!/bin/sh
 # In place of setsid: what runs on after its command ends with the node's power.
 echo $$ >> "$EIP_ACCEPTANCE_DIR/running"
 exec "$@"
+"""
+_CLOUD_INIT = """#!/bin/sh
+# A fake: no simulated node runs the user data.
+cat "$EIP_ACCEPTANCE_DIR/cloud-init-status"
+"""
+_AGENT = f"""#!/bin/sh
+# The real doctor, without its checks of what a simulated node lacks: cluster, unit, interfaces.
+env -i PATH="$PATH" PYTHONPATH="$EIP_AGENT_LIBRARY" \\
+    {sys.executable} -m eip_agent "$@" --config "$EIP_AGENT_CONF" |
+{sys.executable} -c '
+import json, sys
+said = json.load(sys.stdin)
+said["findings"] = [f for f in said["findings"] if not f["check"].startswith(tuple(sys.argv[1:]))]
+print(json.dumps(said))' Corosync Pacemaker Resource Failover Socket Overlay
 """
 
 
@@ -56,9 +71,20 @@ class SimulatedCommands:
         self.carried_out: list[tuple[str, str]] = []
         for node in names.values():
             self._disk(node).mkdir(exist_ok=True)
-            stand_in = self._cluster.node(node).folder / "bin" / "setsid"
-            stand_in.write_text(_SETSID)
-            stand_in.chmod(0o755)
+            for name, text in {
+                "setsid": _SETSID,
+                "cloud-init": _CLOUD_INIT,
+                "eip-agent": _AGENT,
+            }.items():
+                stand_in = self._cluster.node(node).folder / "bin" / name
+                stand_in.write_text(text)
+                stand_in.chmod(0o755)
+            self.booted(node, "done", "the cluster runs")
+
+    def booted(self, node: str, status: str, last_line: str) -> None:
+        """What cloud-init says of a node's first boot."""
+        (self._disk(node) / "cloud-init-status").write_text(f"status: {status}\n")
+        (self._disk(node) / "cloud-init-output.log").write_text(f"{last_line}\n")
 
     def answer(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         """One call."""

@@ -1,16 +1,18 @@
 """An account on this machine: the embedded AWS, and stand-ins of what it does not have.
 
-CloudFormation deploys with the lab's own maker of stacks, S3 keeps objects in memory, STS knows one
-caller, and the Systems Manager carries commands out on simulated nodes. Everything else is the
-embedded AWS over its wire. `BLIND` says what such an account cannot show.
+CloudFormation deploys with the lab's own maker of stacks, S3 keeps objects in memory, IAM and STS
+know one caller and one role, the quotas are a new account's, and the Systems Manager carries
+commands out on simulated nodes. Everything else is the embedded AWS over its wire. `BLIND` says
+what such an account cannot show.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import warnings
-from collections.abc import Iterator
+import shutil
+import socket
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -18,10 +20,14 @@ from urllib.parse import urlsplit
 
 from account.answered import RefusedError, answered
 from account.commands import SimulatedCommands
+from account.internet import FakeInternet
+from account.roles import FakeRoles
+from botocore.exceptions import ClientError
 
 from acceptance.packaging import ROOT
-from acceptance.run import CLUSTER, RESOURCE, Account, Names, Run
-from acceptance.waiting import AcceptanceError, Pace
+from acceptance.rows import Row
+from acceptance.run import CLUSTER, LOOSE_TAG, Account, Names, Run
+from acceptance.waiting import Pace
 from acceptance.whole import make
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.stack import Stack, deploy_beside
@@ -44,14 +50,13 @@ BLIND = {
     "packets": "the embedded AWS has no packets",
     "way_ipv6": "the embedded AWS has one endpoint, on loopback",
     "way_endpoint": "the embedded AWS has one endpoint, on loopback",
-    "identity": "the embedded AWS judges no policy",
-    "untagged": "the embedded AWS judges no policy",
-    "other_stack": "the embedded AWS judges no policy",
-    "forged_report": "the embedded AWS judges no policy",
-    "forged_notice": "the embedded AWS judges no policy",
+    "identity": "the embedded AWS judges no policy of the bus",
+    "forged_report": "the embedded AWS judges no policy of the bus",
+    "forged_notice": "the embedded AWS judges no policy of the bus",
     "alarm": "the embedded AWS's alarms do not act",
     "search": "the embedded AWS makes no metrics of what functions print",
     "logs": "the embedded AWS keeps the functions' lines in a file",
+    "event_latency": "the embedded AWS does not time its rules",
 }
 
 
@@ -67,11 +72,20 @@ class EmbeddedAccount:
         self.cluster: SimulatedCluster | None = None
         self.commands: SimulatedCommands | None = None
         self._cut: set[str] = set()
+        self.layout = LAYOUT
+        self.internet, self.roles = FakeInternet(aws), FakeRoles(aws)
+        self.quotas = {"L-1216C47A": 5.0, "L-0263D0A3": 5.0, "L-F678F1CE": 5.0}
+        self.fails: Callable[[str, dict[str, str]], str] = lambda _stack, _parameters: ""
+        """Why CloudFormation fails to make a stack with these parameters: "Resource: reason"."""
+        self.after_boot: Callable[[], None] = lambda: None
+        self._failed: dict[str, tuple[str, list[dict[str, str]]]] = {}
         self._clients = {
+            "iam": answered("iam", self.roles.iam),
+            "service-quotas": answered("service-quotas", self._quota),
             "cloudformation": answered("cloudformation", self._cloudformation),
             "s3": answered("s3", self._s3),
             "ssm": answered("ssm", self._ssm),
-            "sts": answered("sts", self._sts),
+            "sts": answered("sts", self.roles.sts),
         }
 
     def client(self, service: str) -> Any:
@@ -80,22 +94,31 @@ class EmbeddedAccount:
 
     def account(self) -> Account:
         """What the run is given."""
-        return Account(self.client, self.names, BLIND)
+        return Account(self.client, self.names, BLIND, self.internet, self.roles.ec2_as)
 
-    def make_well(self, pace: Pace) -> None:
-        """Makes the stacks for tests that measure something else than the first start.
-
-        Where this machine stalls, a start times out, and its node stays banned until a clean-up.
-        """
+    def make_well(self, pace: Pace) -> dict[str, Row]:
+        """Makes the stacks for tests that measure something else; returns the rows of that."""
         run = Run(self.account(), dataclasses.replace(pace, boot=pace.ready), lambda _: None)
-        try:
-            make(run, PlainPacker(), self._folder)
-        except AcceptanceError as error:
-            if self.cluster is None:
-                raise
-            warnings.warn(f"cleaning up and waiting once more: {error}", stacklevel=2)
-            self.cluster.clean_up(RESOURCE)
-            run.await_well(3 * pace.ready)
+        make(run, PlainPacker(), self._folder)
+        assert run.has("doctor"), run.rows
+        return run.rows
+
+    def is_empty(self) -> bool:
+        """Whether nothing is left that a run can make, asked without the run's own clean-up."""
+        ec2 = self.client("ec2")
+        found = [i for r in ec2.describe_instances()["Reservations"] for i in r["Instances"]]
+        loose = [{"Name": "tag-key", "Values": [LOOSE_TAG]}]
+        return not (
+            self.stacks
+            or self._failed
+            or self.buckets
+            or self.roles.made
+            or self.client("dynamodb").list_tables()["TableNames"]
+            or self.client("sqs").list_queues(QueueNamePrefix=self.names.queue).get("QueueUrls")
+            or ec2.describe_addresses()["Addresses"]
+            or ec2.describe_network_interfaces(Filters=loose)["NetworkInterfaces"]
+            or any(instance["State"]["Name"] != "terminated" for instance in found)
+        )
 
     def close(self) -> None:
         """Ends the nodes."""
@@ -104,10 +127,11 @@ class EmbeddedAccount:
         if self.cluster:
             self.cluster.down()
 
-    def _sts(self, operation: str, _asked: dict[str, Any]) -> dict[str, Any]:
-        assert operation == "GetCallerIdentity"
-        arn = f"arn:aws:iam::{self.aws.account_id}:user/operator"
-        return {"Account": self.aws.account_id, "Arn": arn, "UserId": "operator"}
+    def _quota(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
+        assert operation == "GetServiceQuota"
+        if asked["QuotaCode"] not in self.quotas:
+            raise RefusedError("AccessDeniedException", "not authorized")
+        return {"Quota": {"Value": self.quotas[asked["QuotaCode"]]}}
 
     def _ssm(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         assert self.commands, "there are no nodes"
@@ -116,6 +140,8 @@ class EmbeddedAccount:
     def _s3(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         bucket = asked["Bucket"]
         if operation == "CreateBucket":
+            if bucket in self.buckets:
+                raise RefusedError("BucketAlreadyOwnedByYou", "It is yours", 409)
             self.buckets[bucket] = {}
             return {}
         if bucket not in self.buckets:
@@ -139,6 +165,8 @@ class EmbeddedAccount:
         name = asked["StackName"]
         if operation == "CreateStack":
             return {"StackId": self._create(name, asked)}
+        if name in self._failed:
+            return self._of_failed(name, operation)
         if name not in self.stacks:
             raise RefusedError("ValidationError", f"Stack with id {name} does not exist")
         stack, tags = self.stacks[name]
@@ -175,15 +203,40 @@ class EmbeddedAccount:
         # A stand-in never pretends: a call that it does not know fails by its name.
         raise NotImplementedError(operation)
 
+    def _of_failed(self, name: str, operation: str) -> dict[str, Any]:
+        why, tags = self._failed[name]
+        now, status = datetime.now(UTC), "CREATE_FAILED"
+        if operation == "DescribeStacks":
+            shown = {"StackName": name, "CreationTime": now, "StackStatus": status, "Tags": tags}
+            return {"Stacks": [shown]}
+        if operation == "DescribeStackEvents":
+            resource, _, said = why.partition(": ")
+            event = {"StackId": name, "EventId": "1", "StackName": name, "Timestamp": now}
+            told = {"LogicalResourceId": resource, "ResourceStatusReason": said}
+            return {"StackEvents": [{**event, **told, "ResourceStatus": status}]}
+        assert operation == "DeleteStack"
+        del self._failed[name]
+        return {}
+
     def _create(self, name: str, asked: dict[str, Any]) -> str:
+        if name in self.stacks or name in self._failed:
+            raise RefusedError("AlreadyExistsException", f"Stack [{name}] already exists")
+        parameters = {p["ParameterKey"]: p["ParameterValue"] for p in asked["Parameters"]}
+        if why := self.fails(name, parameters):
+            self._failed[name] = why, asked["Tags"]
+            return name
         folder = self._folder / name
+        shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         for code in ("functions", "layers"):
             (folder / code).symlink_to(ROOT / code)
         (folder / "template.yaml").write_bytes(self._body(asked))
-        parameters = {p["ParameterKey"]: p["ParameterValue"] for p in asked["Parameters"]}
         site = self.aws.site
-        self._parameters[name] = parameters
+        # CloudFormation shows the defaults too; this is the one that a run looks at.
+        has_nodes = "AdminCidr" in parameters
+        self._parameters[name] = (
+            {"PrivateEndpoints": "no"} | parameters if has_nodes else parameters
+        )
         stack = deploy_beside(site, folder / "template.yaml", name, parameters)
         self.stacks[name] = stack, asked["Tags"]
         for made in stack.resources.values():
@@ -194,7 +247,8 @@ class EmbeddedAccount:
                 client.tag_resource(ResourceArn=arn, Tags=asked["Tags"])
         if name == self.names.control:
             self.aws.outputs = stack.outputs
-        else:
+        elif "FirstInstance" in stack.outputs:
+            self.internet.admitted = parameters["AdminCidr"]
             self._boot(stack)
         return f"arn:aws:cloudformation:{site.region}:{site.account_id}:stack/{name}/local"
 
@@ -202,7 +256,11 @@ class EmbeddedAccount:
         """The same template with other parameters: what a condition adds is made."""
         said = {p["ParameterKey"]: p.get("ParameterValue") for p in asked["Parameters"]}
         assert asked["UsePreviousTemplate"]
+        before = dict(self._parameters[name])
         self._parameters[name] |= {k: v for k, v in said.items() if v is not None}
+        if self._parameters[name] == before:
+            raise RefusedError("ValidationError", "No updates are to be performed.")
+        self.internet.admitted = self._parameters[name]["AdminCidr"]
         path = self._folder / name / "template.yaml"
         translation = translate(path, self._parameters[name], self.aws.region)
         updated = Stack(translation, dataclasses.replace(self.aws.site, name=name), former)
@@ -219,7 +277,7 @@ class EmbeddedAccount:
     def _boot(self, stack: Stack) -> None:
         instances = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
         metadata = self._folder / "metadata"
-        self.world = StackWorld(self.aws, metadata, CLUSTER, instances, LAYOUT)
+        self.world = StackWorld(self.aws, metadata, CLUSTER, instances, self.layout)
         cut = cut_by_faults(self.aws)
 
         def way_changed(node: str, works: bool) -> None:
@@ -228,7 +286,8 @@ class EmbeddedAccount:
             self.aws.faults.break_connections(node)
 
         self.world.own.way_changed = way_changed
-        pages = dict.fromkeys(instances, 0)
+        pages = {node: _free_port() for node in instances}
+        self.internet.serve({instances[node]: port for node, port in pages.items()}, self.layout)
         self.cluster = simulated_cluster(
             self._folder, self.aws, self.world, pages, cluster_id=CLUSTER
         )
@@ -237,6 +296,7 @@ class EmbeddedAccount:
             self.cluster, names, self._cut.__contains__, self.aws.later
         )
         self.cluster.up()
+        self.after_boot()
 
     def _delete(self, stack: Stack) -> None:
         """What has another life than the stack's goes as CloudFormation would have it go."""
@@ -247,15 +307,33 @@ class EmbeddedAccount:
         for made in stack.resources.values():
             if made.type == "AWS::EC2::EIP":
                 (found,) = ec2.describe_addresses(PublicIps=[made.ref])["Addresses"]
+                if "AssociationId" in found:
+                    with contextlib.suppress(ClientError):  # the description may be late
+                        ec2.disassociate_address(AssociationId=found["AssociationId"])
                 ec2.release_address(AllocationId=found["AllocationId"])
-        sns = self.aws.client("sns", "cloudformation")
         for made in stack.resources.values():
-            if made.type == "AWS::SNS::Topic":
-                found = sns.list_subscriptions_by_topic(TopicArn=made.ref)["Subscriptions"]
-                for subscription in found:
-                    sns.unsubscribe(SubscriptionArn=subscription["SubscriptionArn"])
+            self._free_name(made.type, made.ref)
         if any(made.type == "AWS::EC2::Instance" for made in stack.resources.values()):
             self.close()
+
+    def _free_name(self, kind: str, name: str) -> None:
+        """So that a stack of the same name can be made again."""
+        if kind == "AWS::Logs::LogGroup":
+            self.aws.client("logs", "cloudformation").delete_log_group(logGroupName=name)
+        if kind == "AWS::Events::EventBus":
+            self.aws.client("events", "cloudformation").delete_event_bus(Name=name)
+        if kind == "AWS::Lambda::Url":
+            self.aws.functions.with_url = None
+        if kind == "AWS::SNS::Topic":
+            sns = self.aws.client("sns", "cloudformation")
+            for found in sns.list_subscriptions_by_topic(TopicArn=name)["Subscriptions"]:
+                sns.unsubscribe(SubscriptionArn=found["SubscriptionArn"])
+
+
+def _free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
 
 
 class PlainPacker:

@@ -19,7 +19,8 @@ from account.embedded_account import EmbeddedAccount, embedded_account
 from acceptance import judge
 from acceptance.measures import notices, rights, routes, watching, ways
 from acceptance.on_node import probe
-from acceptance.run import CLUSTER, CLUSTER_TAG, Account, Run
+from acceptance.rows import Row
+from acceptance.run import Account, Run
 from acceptance.waiting import AcceptanceError, Pace
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
@@ -28,19 +29,20 @@ PACE = Pace(
     poll=0.2, look=0.05, stack=20, boot=20, ready=100, command=20, lead=0.5, came=2, went=2,
     message=5, metric=1, names=0,
 )  # fmt: skip
+FIRST_ROWS: dict[str, Row] = {}
 
 
 @pytest.fixture(scope="module")
 def account(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAccount]:
     folder = tmp_path_factory.mktemp("blind")
     with embedded_account(folder) as made:
-        made.make_well(PACE)
+        FIRST_ROWS.update(made.make_well(PACE))
         yield made
 
 
 @pytest.fixture
 def run(account: EmbeddedAccount) -> Iterator[Run]:
-    yield Run(account.account(), PACE, lambda _: None)
+    yield Run(account.account(), PACE, lambda _: None, dict(FIRST_ROWS))
     account.aws.faults.clear()
 
 
@@ -50,12 +52,13 @@ def with_client(account: EmbeddedAccount, service: str, client: Any) -> Run:
     def of(asked: str) -> Any:
         return client if asked == service else account.client(asked)
 
-    return Run(Account(of, account.names), PACE, lambda _: None)
+    return Run(Account(of, account.names), PACE, lambda _: None, dict(FIRST_ROWS))
 
 
 def test_identity_where_iam_refuses_and_where_nothing_does(
     account: EmbeddedAccount, run: Run
 ) -> None:
+    (run.rows["own_report"],) = rights.own_report(run)
     (row,) = rights.identity(run)
     assert (row.verdict, row.measured[:8]) == ("otherwise", "accepted"), "no policy is judged here"
     _, standby = run.holder()
@@ -78,38 +81,24 @@ def test_a_bus_with_a_policy_and_one_without(account: EmbeddedAccount, run: Run)
     assert [row.verdict for row in rights.forged(guarded)] == ["as expected"] * 2
 
 
-def test_the_address_ends_up_tagged_for_the_stack_of_the_run(run: Run) -> None:
-    (row,) = rights.other_stack(run)
-    assert (row.id, row.verdict) == ("other_stack", "otherwise"), "no policy is judged here"
-    run.await_well()
-    assert "create-tags" not in str(run.operate("doctor"))
+def test_eventbridges_times_are_those_of_the_reports_rule(account: EmbeddedAccount) -> None:
+    milliseconds = {"p50": [80.0], "p99": [400.0], "Maximum": [900.0]}
 
+    def answer(_operation: str, asked: dict[str, Any]) -> dict[str, Any]:
+        stats = {query["Id"]: query["MetricStat"] for query in asked["MetricDataQueries"]}
+        bus, rule = (each["Value"] for each in stats["median"]["Metric"]["Dimensions"])
+        assert account.client("events").describe_rule(Name=rule, EventBusName=bus)
+        found = [{"Id": key, "Values": milliseconds[of["Stat"]]} for key, of in stats.items()]
+        return {"MetricDataResults": found}
 
-def tags(account: EmbeddedAccount, interface: str) -> dict[str, str]:
-    (found,) = account.client("ec2").describe_network_interfaces(NetworkInterfaceIds=[interface])[
-        "NetworkInterfaces"
-    ]
-    return {tag["Key"]: tag["Value"] for tag in found["TagSet"]}
-
-
-def test_untagged_where_ec2_refuses_and_where_it_does_not(
-    account: EmbeddedAccount, run: Run
-) -> None:
-    run.await_well()
-    _, standby = run.holder()
-    interface = run.interface(run.instances()[standby])
-    (row,) = rights.untagged(run)
-    assert row.verdict == "otherwise"
-    assert tags(account, interface)[CLUSTER_TAG] == CLUSTER, "it has its tag back"
-    account.aws.faults.set(
-        "error",
-        principal="Operate",
-        operation="AssociateAddress",
-        code="UnauthorizedOperation",
-        status=403,
-    )
-    (row,) = rights.untagged(run)
-    assert row.verdict == "as expected", row.measured
+    run = with_client(account, "cloudwatch", answered("cloudwatch", answer))
+    (row,) = watching.event_latency(run)
+    assert (row.verdict, row.figures) == ("as expected", {"median": 0.08, "p99": 0.4, "most": 0.9})
+    milliseconds["p50"] = [1200.0]
+    assert watching.event_latency(run)[0].verdict == "otherwise"
+    milliseconds["p50"] = []
+    with pytest.raises(AcceptanceError, match="has no IngestionTo"):
+        watching.event_latency(run)
 
 
 def test_an_alarm_that_comes_and_one_that_does_not(account: EmbeddedAccount, run: Run) -> None:
@@ -201,8 +190,9 @@ def test_endpoints_are_asked_for_and_a_name_that_stays_public_is_not_measured_as
     account: EmbeddedAccount, run: Run
 ) -> None:
     run.await_well()
-    with pytest.raises(AcceptanceError, match="has public addresses on this node"):
-        ways.with_endpoints(run)
+    (row,) = ways.with_endpoints(run)
+    assert row.verdict == "failed"
+    assert "has public addresses on this node" in row.measured
     made = account.stacks[account.names.classic][0].resources
     assert "EventsEndpoint" in made, "the stack was updated"
 

@@ -6,7 +6,9 @@ import contextlib
 import json
 import os
 import signal
+import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -20,12 +22,12 @@ from acceptance.clean_up import CleanUp, Left
 from acceptance.measures import addresses
 from acceptance.measures.notices import queue_url
 from acceptance.order import Step
-from acceptance.packaging import make_bucket
+from acceptance.packaging import CLASSIC, make_bucket
 from acceptance.rows import QUESTIONS, Row
 from acceptance.run import Account, Run
 from acceptance.stacks import STACK_TAG
 from acceptance.waiting import AcceptanceError, Pace
-from acceptance.whole import CLASSIC, StoppedError, carry_out, stoppable
+from acceptance.whole import StoppedError, carry_out, stoppable
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
@@ -71,13 +73,28 @@ def test_a_run_that_is_stopped_half_way_takes_away_what_it_made(
     assert status == 1
     assert empty(account)
     report = json.loads((tmp_path / "acceptance.json").read_text())
-    assert {row["verdict"] for row in report["rows"]} == {"failed"}
+    answered = [row["id"] for row in report["rows"] if row["measured"] != "stopped by SIGTERM"]
+    assert answered == ["quotas", "control_stack"]
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL, "as it was"
+
+
+def test_the_time_limit_ends_any_wait_and_the_run_cleans_up(
+    account: EmbeddedAccount, tmp_path: Path
+) -> None:
+    class Hanging(PlainPacker):
+        def control(self, _bucket: str, folder: Path) -> Path:
+            time.sleep(500)
+            return folder
+
+    said, pace = list[str](), replace(PACE, whole=2)
+    assert carry_out(account.account(), Hanging(), tmp_path, pace=pace, say=said.append) == 1
+    assert "stopped by the time limit" in said
+    assert empty(account)
 
 
 def test_a_second_signal_does_not_end_the_clean_up() -> None:
     said: list[str] = []
-    with stoppable(said.append) as no_more:
+    with stoppable(said.append, 60) as no_more:
         with pytest.raises(StoppedError, match="SIGINT"):
             os.kill(os.getpid(), signal.SIGINT)
         no_more()
@@ -147,7 +164,7 @@ def test_what_is_left_is_told_before_a_report_that_cannot_be_written(
     monkeypatch.setattr(report, "write", full)
     said: list[str] = []
     packer = Refusing(account)
-    assert carry_out(account.account(), packer, tmp_path, pace=PACE, say=said.append) == 3
+    assert carry_out(account.account(), packer, tmp_path, pace=PACE, say=said.append, steps=()) == 3
     (at,) = [n for n, line in enumerate(said) if line.startswith(LEFT)]
     assert "No space left" in " ".join(said[at + 1 :])
 
@@ -159,10 +176,10 @@ def test_what_is_left_is_told_after_a_mistake_in_the_program_itself(
         def agent(self, folder: Path) -> Path:
             with contextlib.suppress(AcceptanceError):
                 super().agent(folder)
-            raise KeyError(folder)
+            raise SystemExit(str(folder))
 
     said: list[str] = []
-    with pytest.raises(KeyError):
+    with pytest.raises(SystemExit):
         carry_out(account.account(), Broken(account), tmp_path, pace=PACE, say=said.append)
     assert any(line.startswith(LEFT) for line in said)
 

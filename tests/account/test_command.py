@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import subprocess
@@ -15,8 +16,9 @@ from account.embedded_account import BLIND
 
 from acceptance import plan
 from acceptance.__main__ import main
-from acceptance.order import STEPS
+from acceptance.order import FIRST, STEPS
 from acceptance.rows import QUESTIONS
+from acceptance.waiting import LIMIT_MINUTES, Pace
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/acceptance.md"
@@ -75,6 +77,8 @@ def test_it_runs_from_the_checkout_alone() -> None:
         (["--yes", "--account", "my-account"], "12 digits"),
         (["--clean-up", "--yes"], "name the account"),
         (["--name", "Not_a_Stack"], "a letter"),
+        (["--resume"], "add --yes --account"),
+        (["--client-address", "my-laptop"], "--client-address"),
         (["--now"], "unrecognized"),
     ],
 )
@@ -105,13 +109,17 @@ def test_a_region_has_to_be_known(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_the_steps_answer_every_row_once_and_the_last_one_ends_a_node() -> None:
-    answered_rows = [row for step in STEPS for row in step.rows]
-    assert sorted(answered_rows) == sorted(QUESTIONS)
+    before = ["quotas"]
+    for step in (*FIRST, *STEPS):
+        assert set(step.needs) <= set(before)
+        before += step.rows
+    assert before == list(QUESTIONS), "the report has the order of the run"
     assert STEPS[-1].rows == ("terminated",)
 
 
-def test_a_run_costs_less_than_two_dollars_and_less_than_an_hour() -> None:
-    assert plan.cost() < 2
+def test_a_run_takes_less_than_an_hour_and_costs_less_than_a_dollar_even_at_its_limit() -> None:
+    hours = math.ceil((Pace().whole + 2 * Pace().stack) / 3600)
+    assert hours * plan.cost() < 1
     assert plan.minutes() < 60
 
 
@@ -119,9 +127,9 @@ def test_the_page_has_the_rows_the_costs_and_the_time_as_they_are() -> None:
     text = PAGE.read_text()
     rows = re.findall(r"^\| `(\w+)` \| (.*?) \| (.*?) \|$", text, re.MULTILINE)
     assert rows == [(row_id, q.asks, q.expects) for row_id, q in QUESTIONS.items()]
-    costs = re.findall(r"^\| (\d+) \| (.*?) \| (\d\.\d{3}) \|$", text, re.MULTILINE)
-    assert costs == [(str(m.count), m.what, f"{m.cost:.3f}") for m in plan.MADE]
-    hidden = text.partition("These rows cannot be seen there: ")[2].partition(". Nobody")[0]
+    hidden = text.partition("These rows are **not seen here**: ")[2].partition(".\n")[0]
     assert re.findall(r"`(\w+)`", hidden) == list(BLIND)
     assert f"**{plan.cost():.2f} USD**" in text
     assert f"about {plan.minutes():.0f} minutes" in text
+    assert f"After {LIMIT_MINUTES} minutes" in text
+    assert f"of {len(QUESTIONS)} rows" in text

@@ -15,6 +15,7 @@ from account.embedded_account import (
     PlainPacker,
     embedded_account,
 )
+from account.internet import CLIENT
 
 from acceptance.clean_up import CleanUp
 from acceptance.on_node.commands import POWER_LOSS
@@ -28,7 +29,7 @@ pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
 QUICK = Pace(
     poll=0.5, look=0.1, stack=60, boot=120, ready=200, command=120, lead=1, came=5, went=9,
-    message=40, metric=5, failover=180, moves=6,
+    message=40, metric=5, failover=180, moves=6, tags=3, client=15,
 )  # fmt: skip
 
 
@@ -78,6 +79,23 @@ def test_what_is_measured_is_what_this_account_was_told_to_be(whole: Whole) -> N
     assert lag["went"] == pytest.approx(LAYOUT.metadata_lag_seconds, abs=1.5)
 
 
+def test_the_client_was_without_a_page_while_the_packets_had_nowhere_to_go(whole: Whole) -> None:
+    late = LAYOUT.mapping_seconds
+    assert whole.row("reach")["figures"]["least"] == pytest.approx(late, abs=1.5)
+    for failover in ("order", "switchover"):
+        assert whole.row(f"{failover}_client")["figures"]["gap"] >= late - 0.2
+    lost = whole.row("power_loss_client")["figures"]
+    assert lost["back"] > whole.row("power_loss")["figures"]["grant"] + late
+    assert lost["gap"] > 3, "the page was gone with the power"
+
+
+def test_the_report_names_neither_the_account_nor_the_client(whole: Whole) -> None:
+    for text in (whole.page, json.dumps(whole.report)):
+        assert whole.account.names.account not in text
+        assert CLIENT not in text
+        assert "issue tracker" in text
+
+
 def test_the_failovers_really_happened(whole: Whole) -> None:
     journal = whole.account.aws.journal
     arbiter = [m for m in journal.moves() if m.principal in ARBITERS and m.to_instance]
@@ -107,17 +125,8 @@ def test_all_route_tables_followed_each_failover(whole: Whole) -> None:
 def test_nothing_is_left(whole: Whole) -> None:
     account = whole.account
     assert whole.report["left"] == []
-    assert not account.stacks
-    assert not account.buckets
+    assert account.is_empty()
     assert CleanUp(account.account(), QUICK, whole.said.append).find() == []
-    assert account.client("dynamodb").list_tables()["TableNames"] == []
-    assert account.client("ec2").describe_addresses()["Addresses"] == []
-    states = {
-        instance["State"]["Name"]
-        for reservation in account.client("ec2").describe_instances()["Reservations"]
-        for instance in reservation["Instances"]
-    }
-    assert states == {"terminated"}
 
 
 def test_the_page_says_the_same_as_the_json(whole: Whole) -> None:

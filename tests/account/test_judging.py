@@ -15,8 +15,9 @@ from eip_arbiter.decision.policy import Policy
 from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
-from acceptance import judge, product, rows
+from acceptance import advice, judge, product, rows
 from acceptance.judge import Outage, outage
+from acceptance.outside import Answer
 from acceptance.rows import QUESTIONS, Row
 from acceptance.waiting import Pace
 
@@ -60,7 +61,7 @@ def test_ipv4_may_be_away_for_a_while_and_the_other_ways_not_at_all() -> None:
 
 def test_a_call_or_a_look_that_is_too_slow_is_otherwise() -> None:
     assert judge.calls("associate", [0.4, 2.9]).verdict == "as expected"
-    assert judge.calls("associate", [0.4, 5.1]).verdict == "otherwise"
+    assert judge.calls("associate", [0.4, 5.1, 5.1]).verdict == "otherwise"
     assert judge.shown("describe", [0.0, 2.0], 180).measured.startswith(
         "1 of 2 moves were shown late"
     )
@@ -82,10 +83,32 @@ def test_a_node_that_may_speak_for_another_one_is_otherwise() -> None:
     assert judge.identity("timeout: no answer").verdict == "otherwise", "that says nothing"
 
 
-def test_a_missing_tag_has_to_show_in_the_doctor() -> None:
-    check = {"check": "node", "ok": False, "sentence": "EC2 would not: UnauthorizedOperation"}
-    assert judge.untagged({"checks": [check]}).verdict == "as expected"
-    assert judge.untagged({"checks": [{**check, "ok": True}]}).verdict == "otherwise"
+def test_an_account_with_the_published_times_is_healthy() -> None:
+    row = judge.calls("associate", [0.3] * 5 + [1.0] * 8 + [2.0, 2.0, 5.0, 10.0])
+    assert row.verdict == "as expected"
+    assert "would repeat 2 of them" in row.measured
+    assert values({"associate": row})["EC2_READ_SECONDS"] == EC2_READ_SECONDS
+
+
+def test_a_call_and_its_dry_run_have_to_agree() -> None:
+    refused, allowed = "UnauthorizedOperation", judge.ALLOWED
+    assert (
+        judge.policy("untagged", refused, (refused,) * 2, (refused,) * 2).verdict == "as expected"
+    )
+    assert judge.policy("untagged", refused, (refused,) * 2, (allowed,) * 2).verdict == "otherwise"
+    row = judge.policy("by_instance", allowed, (allowed, refused))
+    assert (row.verdict, row.measured) == ("otherwise", f"allowed, but its dry run: {refused}")
+
+
+def test_a_clients_gap_is_the_longest_time_without_a_page_since_the_cause() -> None:
+    seen = [(0, "n1"), (9.9, "n1"), (10.5, "n1"), (12, "n2"), (17, "n2"), (17.1, "n2")]
+    answers = [Answer(*one) for one in seen]
+    row = judge.gap("order_client", answers, "n2", 10, 60)
+    assert (row.verdict, row.figures) == ("as expected", {"gap": 5, "back": 2})
+    assert judge.gap("order_client", answers[:3], "n2", 10, 60).verdict == "otherwise"
+    late = [*answers[:3], Answer(41, "n2")]
+    assert judge.gap("order_client", late, "n2", 10, 60).verdict == "otherwise"
+    assert judge.reach([5.0, 21.0], 60).verdict == "otherwise"
 
 
 def test_a_dry_run_of_a_route_changes_nothing() -> None:
@@ -114,11 +137,11 @@ def test_a_page_and_graphs_without_content_are_otherwise() -> None:
 
 
 def values(rows: dict[str, Row]) -> dict[str, int | None]:
-    return {setting.name: setting.value for setting in judge.settings(rows)}
+    return {setting.name: setting.value for setting in advice.settings(rows)}
 
 
 def why(rows: dict[str, Row], name: str) -> str:
-    (found,) = [setting for setting in judge.settings(rows) if setting.name == name]
+    (found,) = [setting for setting in advice.settings(rows) if setting.name == name]
     return found.why
 
 
@@ -131,12 +154,12 @@ def way(came: Outage) -> dict[str, Row]:
 
 
 def slowest(seconds: float) -> dict[str, Row]:
-    return {"associate": judge.calls("associate", [0.5, seconds])}
+    return {"associate": judge.calls("associate", [0.5, seconds, seconds, 60.0, 0.1])}
 
 
 def test_settings_stay_at_their_defaults_where_the_figures_allow_it() -> None:
     quick = slowest(0.5) | lag(4.0, 9.0) | way(Outage(6.0, 45))
-    assert values(quick) == {s.name: s.default for s in judge.settings({})}
+    assert values(quick) == {s.name: s.default for s in advice.settings({})}
 
 
 def test_without_a_measurement_there_is_no_advice() -> None:
@@ -147,7 +170,7 @@ def test_without_a_measurement_there_is_no_advice() -> None:
 
 
 def test_settings_are_raised_to_twice_of_what_was_seen_and_something() -> None:
-    slow = slowest(2.9) | lag(31.0, 28.0) | way(Outage(26.0, 45))
+    slow = slowest(4.5) | lag(31.0, 28.0) | way(Outage(26.0, 45))
     assert values(slow) == {
         "EC2_READ_SECONDS": 6,
         "metadata_lag_seconds": 65,
@@ -176,28 +199,27 @@ def test_a_value_that_is_advised_is_one_that_the_product_takes_and_a_row_without
 ) -> None:
     for found in (slowest(seconds), lag(seconds, 1.0), lag(1.0, seconds), way(Outage(seconds, 45))):
         (row,) = found.values()
-        (setting,) = [s for s in judge.settings(found) if row.id in s.why]
+        (setting,) = [s for s in advice.settings(found) if row.id in s.why]
         if setting.value is None:
             assert "does not fit this account's EC2: please open an issue" in setting.why
             assert row.verdict == "otherwise", setting
             assert "does not fit" in row.measured
         else:
-            assert setting.value >= 2 * seconds
+            assert setting.value >= (seconds + 1 if row.id == "associate" else 2 * seconds)
             assert fits(setting.name, setting.value)
 
 
 def test_a_read_time_is_enough_for_the_slower_of_both_calls() -> None:
-    slow = {"replace_route": judge.calls("replace_route", [2.9])}
+    slow = {"replace_route": judge.calls("replace_route", [4.5])}
     assert values(slowest(0.5) | slow)["EC2_READ_SECONDS"] == 6
     assert "replace_route" in why(slowest(0.5) | slow, "EC2_READ_SECONDS")
-    assert "associate" in why(slowest(2.9) | slow, "EC2_READ_SECONDS")
+    assert "associate" in why(slowest(4.5) | slow, "EC2_READ_SECONDS")
 
 
 def test_a_read_time_that_the_function_has_no_time_for_is_not_advised() -> None:
-    assert judge.calls("associate", [3.0]).verdict == "as expected"
-    assert judge.calls("associate", [3.2]).verdict == "otherwise"
-    told = why(slowest(3.2), "EC2_READ_SECONDS")
-    assert told.startswith("twice 3.20 s (associate), 7, is refused: one EC2 call (9000 ms)")
+    assert judge.calls("associate", [4.9]).verdict == "as expected"
+    told = why(slowest(5.2), "EC2_READ_SECONDS")
+    assert told.startswith("5.20 s (associate) and 1 s, 7, is refused: one EC2 call (9000 ms)")
 
 
 @pytest.mark.parametrize(
@@ -215,7 +237,7 @@ def test_where_a_wait_ran_out_more_than_it_is_asked_for(
     assert values(found)[name] is None
     (row,) = found.values()
     assert row.verdict == "otherwise"
-    assert "as it is" not in str(judge.settings(found))
+    assert "as it is" not in str(advice.settings(found))
 
 
 def test_a_wait_is_told_for_the_half_that_it_was_for() -> None:
@@ -239,14 +261,11 @@ def test_the_product_itself_is_asked_of_a_value(
     assert product.problems("no_such_setting", 1) == ["no_such_setting: there is no such setting"]
 
 
-def test_the_longest_time_that_is_expected_is_half_of_what_the_product_takes() -> None:
-    most = max(n for n in range(1, 60) if not product.problems("EC2_READ_SECONDS", n))
-    assert f"at most {most / 2:.0f} s" in QUESTIONS["associate"].expects
-
-
 def test_the_defaults_are_the_products() -> None:
-    assert judge.READ_SECONDS == EC2_READ_SECONDS
-    assert Settings().metadata_lag_seconds == judge.METADATA_LAG_SECONDS
+    assert advice.READ_SECONDS == EC2_READ_SECONDS
+    assert f"{EC2_READ_SECONDS} s" in QUESTIONS["associate"].expects
+    assert f"{judge.GAP_SECONDS:.0f} s" in QUESTIONS["order_client"].expects
+    assert Settings().metadata_lag_seconds == advice.METADATA_LAG_SECONDS
     assert judge.MOVED_SECONDS * 1000 == DESCRIBED_LATE_MS
     assert judge.TOLD_SECONDS * 1000 == TOLD_MS
     assert f"{judge.TOLD_SECONDS} s" in QUESTIONS["describe_routes"].expects
@@ -254,7 +273,7 @@ def test_the_defaults_are_the_products() -> None:
     assert Pace().went == judge.BACK_SECONDS, "so long it is waited for"
     for limit in (judge.MAPPING_SECONDS, judge.BACK_SECONDS):
         assert f"{limit:.0f} s" in QUESTIONS["way_ipv4"].expects
-    assert START_TIMEOUT_SECONDS == judge.START_TIMEOUT_SECONDS
+    assert START_TIMEOUT_SECONDS == advice.START_TIMEOUT_SECONDS
     told = QUESTIONS["metadata_lag"].expects + QUESTIONS["describe"].expects
-    assert f"{judge.METADATA_LAG_SECONDS} s" in told
+    assert f"{advice.METADATA_LAG_SECONDS} s" in told
     assert f"{judge.MOVED_SECONDS} s" in told

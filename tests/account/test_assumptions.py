@@ -1,0 +1,170 @@
+"""Each assumption turned false in turn: the run loses only the rows that docs/acceptance.md names.
+
+By default a few cases run, with only the steps of the rows that they lose. `make assumptions` runs
+every case with every step.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from account.embedded_account import EmbeddedAccount, PlainPacker, embedded_account
+from account.test_end_to_end import QUICK
+
+from acceptance import order
+from acceptance.whole import carry_out
+
+pytestmark = pytest.mark.timeout(900)
+
+PAGE = Path(__file__).parents[2] / "docs/acceptance.md"
+IS_SWEEP = bool(os.environ.get("ALL_ASSUMPTIONS"))
+PACE = replace(QUICK, ready=60, command=45, failover=90, message=15, moves=4)
+Turn = Callable[[EmbeddedAccount], object]
+
+
+def guess(name: str) -> Turn:
+    return lambda account: setattr(
+        account.aws.guesses, name, not getattr(account.aws.guesses, name)
+    )
+
+
+def layout(**changes: Any) -> Turn:
+    return lambda account: setattr(account, "layout", replace(account.layout, **changes))
+
+
+def slow_moves(account: EmbeddedAccount) -> None:
+    account.aws.times = replace(account.aws.times, associate_seconds=(5.5,))
+
+
+def dry_runs_act(account: EmbeddedAccount) -> None:
+    """Only for the run's own calls: the functions' dry runs stay dry."""
+    events = account.client("ec2").meta.events
+    events.register(
+        "before-parameter-build.ec2.ReplaceRoute", lambda params, **_: params.update(DryRun=False)
+    )
+
+
+def no_urls(account: EmbeddedAccount) -> None:
+    account.fails = lambda stack, given: (
+        "ArbitrateUrl: not in this region"
+        if stack == account.names.control and given.get("SecondWay") != "none"
+        else ""
+    )
+
+
+def no_capacity(account: EmbeddedAccount) -> None:
+    account.fails = lambda _, given: "FirstNode: no capacity" if "AdminCidr" in given else ""
+
+
+def broken_boot(account: EmbeddedAccount) -> None:
+    def never_began() -> None:
+        assert account.cluster
+        assert account.commands
+        for node in account.cluster.nodes:
+            account.cluster.freeze(node)
+        account.commands.booted("n1", "running", "waiting for both nodes")
+        account.commands.booted("n2", "error", "E: Could not get lock")
+
+    account.after_boot = never_began
+
+
+def denied_moves(account: EmbeddedAccount) -> None:
+    for function in ("Arbitrate*", "Operate", "Watch"):
+        refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
+        account.aws.faults.set("error", principal=function, operation="AssociateAddress", **refusal)
+
+
+# By the words of the page's table: how it is turned false, and what the report then has to say.
+CASES: dict[str, tuple[Turn, str]] = {
+    "A move by instance id needs no tag on the interface": (
+        guess("by_instance_checks_interface"), "Healthy after the run tagged the interfaces"),
+    "A move by interface id needs no tag on the instance": (
+        guess("by_interface_checks_instance"), "aws ec2 create-tags"),
+    "CloudFormation leaves the interfaces untagged": (
+        guess("launch_template_tags_interfaces"), "No row asks for anything"),
+    "A dry run is quick": (guess("dry_runs_are_slow"), "No row asks for anything"),
+    "A dry run checks only permissions": (guess("dry_runs_look_up"), "No row asks for anything"),
+    "A dry run changes no route": (dry_runs_act, "OverlayAddresses=no"),
+    "An unknown instance is an error": (guess("unknown_instances_are_left_out"), "do nothing"),
+    "A terminated instance loses its address": (
+        guess("terminated_instances_keep_addresses"), "The next failover takes"),
+    "Removing an association that is gone is an error": (
+        guess("gone_associations_are_no_error"), "No row asks for anything"),
+    "AssociateAddress answers within 5 s": (slow_moves, "EC2_READ_SECONDS"),
+    "Descriptions lag by less than a minute": (layout(describe_lag_seconds=70.0), "Wait a minute"),
+    "The metadata service lags by less than 45 s": (
+        layout(metadata_lag_seconds=50.0), "metadata_lag_seconds"),
+    "Packets follow an Elastic IP within 20 s": (
+        layout(mapping_seconds=35.0, independent=True), "plan with the measured time"),
+    "The old node gets a new public address, or has IPv6": (
+        layout(assigns_again=False), "PrivateEndpoints=yes"),
+    "IAM knows the instance of a node's credentials": (
+        guess("credentials_name_their_instance"), "without the condition on ec2:SourceInstanceARN"),
+    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), "SecondWay=none"),
+    "The function URL names the instance": (guess("url_names_the_instance"), "SecondWay=none"),
+    "The region has function URLs": (no_urls, "SecondWay=none"),
+    "The account lets the functions move addresses": (denied_moves, "service control policy"),
+    "The first boots finish": (broken_boot, "Could not get lock"),
+    "The classic stack deploys": (no_capacity, "FirstNode: no capacity"),
+}  # fmt: skip
+ALWAYS = (
+    "A move by instance id needs no tag on the interface",
+    "The region has function URLs",
+    "The first boots finish",
+    "The classic stack deploys",
+)
+
+
+def table() -> dict[str, tuple[set[str], str]]:
+    """By assumption, the rows that say so, and which others are not measured."""
+    text = PAGE.read_text().partition("| assumption that is false |")[2].partition("\n\n")[0]
+    lines = re.findall(r"^\| (.*?) \| (.*?) \| (.*?) \|$", text, re.MULTILINE)
+    return {name: (set(re.findall(r"`(\w+)`", told)), lost) for name, told, lost in lines}
+
+
+def named_by(cell: str) -> set[str]:
+    """The rows that a cell names; "all that need `x`" is followed through the steps."""
+    rows = set(re.findall(r"`(\w+)`", cell))
+    needed = set(re.findall(r"all that need `(\w+)`", cell))
+    for step in (*order.FIRST, *order.STEPS):
+        if needed & set(step.needs):
+            needed |= set(step.rows)
+    return rows | needed
+
+
+def test_the_page_has_every_case() -> None:
+    assert list(table()) == list(CASES)
+
+
+@pytest.mark.parametrize("assumption", CASES if IS_SWEEP else ALWAYS)
+def test_a_false_assumption_costs_its_rows_and_the_report_names_the_cure(
+    assumption: str, tmp_path: Path
+) -> None:
+    turn, cure = CASES[assumption]
+    told, cell = table()[assumption]
+    lost = named_by(cell) - told
+    # With the step that needs neither stack, to see that the run goes on.
+    wanted = {*told, *lost, "dry_run"}
+    steps = tuple(step for step in order.STEPS if IS_SWEEP or wanted & set(step.rows))
+    with embedded_account(tmp_path) as account:
+        turn(account)
+        given = account.account()
+        status = carry_out(given, PlainPacker(), tmp_path, pace=PACE, say=print, steps=steps)
+        assert account.is_empty()
+    rows = json.loads((tmp_path / "acceptance.json").read_text())["rows"]
+
+    def with_verdict(*verdicts: str) -> dict[str, str]:
+        return {row["id"]: row["measured"] for row in rows if row["verdict"] in verdicts}
+
+    assert set(with_verdict("otherwise", "failed")) == told
+    assert set(with_verdict("not measured")) == lost - set(given.blind)
+    assert set(with_verdict("not measured").values()) <= {f"needs `{row}`" for row in told}
+    assert cure in (tmp_path / "acceptance.md").read_text().partition("## Rows")[0]
+    assert status == (1 if told else 0)
