@@ -44,6 +44,7 @@ class Nodes:
             AcceptanceError: They failed, or did not end in time; the message says what they said.
         """
         limit = self._pace.command if seconds is None else seconds
+        if_silent = [instance] if seconds is None else []  # a short wait proves nothing
         if instance in self._silent:
             limit = min(limit, self._pace.came)
         sent = self._ssm.send_command(
@@ -56,11 +57,12 @@ class Nodes:
         deadline = time.monotonic() + limit + self._pace.look
         while (ended := self._ended(sent, instance)) is None:
             if time.monotonic() > deadline:
-                self._silent.add(instance)
+                self._silent.update(if_silent)
                 raise SilentError(f"{instance} did not answer in {limit:.0f} s: {shown}")
             time.sleep(self._pace.look)
         is_silent = ended["Status"] == "TimedOut"
-        (self._silent.add if is_silent else self._silent.discard)(instance)
+        self._silent.discard(instance)
+        self._silent.update(if_silent if is_silent else ())
         if ended["Status"] != "Success":
             said = ended["StandardErrorContent"].strip()[-600:]
             kind = SilentError if is_silent else AcceptanceError

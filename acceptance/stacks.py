@@ -94,7 +94,8 @@ class Stacks:
         self._pace.within(
             lambda: not str(self._status(stack)).endswith("_IN_PROGRESS"), self._pace.stack
         )
-        return self._status(stack) in _MADE and self.is_ours(self.find(stack) or {})
+        is_usable = self._status(stack) in {*_MADE, "UPDATE_ROLLBACK_COMPLETE"}
+        return is_usable and self.is_ours(self.find(stack) or {})
 
     def outputs(self, stack: str) -> dict[str, str]:
         """The outputs of a stack that is there."""

@@ -90,7 +90,7 @@ def _as_function(run: Run) -> Any:
 
     def keys() -> Any:
         try:
-            return run.account.client("sts").assume_role(RoleArn=arn, RoleSessionName=names.run)
+            return run.account.client("sts").assume_role(RoleArn=arn, RoleSessionName="acceptance")
         except ClientError as error:
             # A new role is known everywhere only after some seconds.
             if error.response["Error"]["Code"] != "AccessDenied":

@@ -199,6 +199,8 @@ class EmbeddedAccount:
             case "DeleteStack":
                 self._delete(stack)
                 del self.stacks[name]
+                for export in [e for e in self.aws.site.exports if e.startswith(f"{name}-")]:
+                    del self.aws.site.exports[export]
                 return {}
         # A stand-in never pretends: a call that it does not know fails by its name.
         raise NotImplementedError(operation)

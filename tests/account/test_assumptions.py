@@ -25,7 +25,9 @@ pytestmark = pytest.mark.timeout(900)
 
 PAGE = Path(__file__).parents[2] / "docs/acceptance.md"
 IS_SWEEP = bool(os.environ.get("ALL_ASSUMPTIONS"))
-PACE = replace(QUICK, ready=60, command=45, failover=90, message=15, moves=4)
+PACE = replace(QUICK, message=15, moves=4)
+IMPATIENT = replace(PACE, ready=60, command=45, failover=90)
+"""For a cluster that is not going to be healthy."""
 Turn = Callable[[EmbeddedAccount], object]
 
 
@@ -153,10 +155,11 @@ def test_a_false_assumption_costs_its_rows_and_the_report_names_the_cure(
     # With the step that needs neither stack, to see that the run goes on.
     wanted = {*told, *lost, "dry_run"}
     steps = tuple(step for step in order.STEPS if IS_SWEEP or wanted & set(step.rows))
+    pace = IMPATIENT if "switchover" in lost else PACE
     with embedded_account(tmp_path) as account:
         turn(account)
         given = account.account()
-        status = carry_out(given, PlainPacker(), tmp_path, pace=PACE, say=print, steps=steps)
+        status = carry_out(given, PlainPacker(), tmp_path, pace=pace, say=print, steps=steps)
         assert account.is_empty()
     rows = json.loads((tmp_path / "acceptance.json").read_text())["rows"]
 

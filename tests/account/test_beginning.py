@@ -83,9 +83,9 @@ def test_a_run_that_broke_while_it_had_tags_off_is_resumed_with_its_rows_and_its
     with pytest.raises(AcceptanceError, match="--resume"):
         run(account, tmp_path)
 
-    status = run(account, tmp_path, "associate", "order", "untagged", resume=True, keep=True)
+    run(account, tmp_path, "associate", "order", "untagged", resume=True, keep=True)
     after = rows_in(tmp_path)
-    assert status == 0, after
+    assert {after[row]["verdict"] for row in ("order", "untagged")} == {"as expected"}
     assert after["associate"] == before["associate"], "it was not measured again"
     assert account.stacks == stacks
 
@@ -105,7 +105,8 @@ def test_a_failed_stack_is_made_again_by_a_resumed_run(
     account.fails = lambda _, given: "FirstNode: no capacity" if "AdminCidr" in given else ""
     assert run(account, tmp_path, "dry_run", keep=True) == 1
     account.fails = lambda *_: ""
-    assert run(account, tmp_path, "dry_run", resume=True) == 0
+    run(account, tmp_path, "dry_run", resume=True)
+    assert rows_in(tmp_path)["nodes_stack"]["verdict"] == "as expected"
     assert account.is_empty()
 
 

@@ -77,6 +77,12 @@ def test_one_parameter_is_changed_and_the_others_keep_their_values() -> None:
     assert asked["Parameters"] == [kept, {"ParameterKey": "B", "ParameterValue": "yes"}]
 
 
+def test_a_stack_whose_update_was_rolled_back_can_still_be_used() -> None:
+    assert Scripted("UPDATE_IN_PROGRESS", "UPDATE_ROLLBACK_COMPLETE").stacks().is_whole("s")
+    assert not Scripted("CREATE_IN_PROGRESS", "CREATE_FAILED").stacks().is_whole("s")
+    assert not Scripted("CREATE_COMPLETE", run="another").stacks().is_whole("s")
+
+
 def test_a_stack_that_is_being_made_is_deleted_at_once_and_an_updated_one_afterwards() -> None:
     script = Scripted("CREATE_IN_PROGRESS", "CREATE_IN_PROGRESS", "DELETE_IN_PROGRESS", "gone")
     script.stacks().delete("s")
