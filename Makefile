@@ -20,7 +20,7 @@ NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 export SAM_CLI_TELEMETRY := 0
 
-.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy acceptance release agent-packages repository packages clean
+.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
 
 help: ## List the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -110,7 +110,10 @@ build: .venv-sam/.ok ## Validate and build the stack with sam, without Docker
 	.venv-sam/bin/sam build
 
 deploy: build ## Deploy the stack to your AWS account: ARGS=--guided the first time
-	.venv-sam/bin/sam deploy $(ARGS)
+	@.venv-sam/bin/python -m release.deploy deploy $(ARGS)
+
+remove: .venv-sam/.ok ## Remove the stack from your AWS account; it says what it would do, and asks
+	@.venv-sam/bin/python -m release.deploy remove $(ARGS)
 
 acceptance: $(VENV)/.lab ## Test it in your AWS account; without ARGS="--yes --account ..." it only says what it would do
 	@$(PY) -m acceptance $(ARGS)

@@ -56,7 +56,13 @@ class Emulator:
         return self.home / "build"
 
     def sam(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        """Runs the real command, with nothing of this machine's own AWS settings."""
+        """Runs the real command."""
+        return self.run(SAM, *arguments)
+
+    def run(
+        self, *command: str | Path, typed: str = "", without: str = "-"
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a command with nothing of this machine's own AWS settings."""
         # How packages are fetched is this machine's business, which AWS account is not.
         kept = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "PYTHONPATH"))}
         environment = {
@@ -65,15 +71,17 @@ class Emulator:
             "AWS_ACCESS_KEY_ID": "test",
             "AWS_SECRET_ACCESS_KEY": "test",
             "AWS_DEFAULT_REGION": REGION,
+            "AWS_EC2_METADATA_DISABLED": "true",
             "HOME": str(self.home),
             "NO_PROXY": "127.0.0.1",
             "SAM_CLI_TELEMETRY": "0",
             "SAM_CLI_POLL_DELAY": "0.5",
         }
         return subprocess.run(
-            [SAM, *arguments],
+            command,
             cwd=ROOT,
-            env=environment,
+            env={k: v for k, v in environment.items() if not k.startswith(without)},
+            input=typed,
             capture_output=True,
             text=True,
             check=False,

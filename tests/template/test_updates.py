@@ -75,6 +75,25 @@ def test_what_holds_data_outlives_its_stack_and_its_replacement(resources: dict[
         assert resource["DeletionPolicy"] == resource["UpdateReplacePolicy"] == "Retain"
 
 
+def test_the_policies_that_users_attach_keep_their_descriptions(resources: dict[str, Any]) -> None:
+    """Another word would replace a policy, and the users' roles would keep the old one."""
+    kind = "AWS::IAM::ManagedPolicy"
+    fixed = {
+        name: {key: r["Properties"][key] for key in create_only(kind) & r["Properties"].keys()}
+        for name, r in resources.items()
+        if r["Type"] == kind
+    }
+    person = (
+        "What a person needs for the command eip-arbiter and for the dashboard with its buttons"
+    )
+    assert fixed == {
+        "NodePolicy": {
+            "Description": "What a cluster node may do; attach it to the instances' role"
+        },
+        "OperatorPolicy": {"Description": person},
+    }
+
+
 def test_names_that_are_given_carry_the_stacks_name(resources: dict[str, Any]) -> None:
     """Two stacks of one account must not meet; a dashboard is not even a region's own."""
     given = {
