@@ -120,7 +120,8 @@ def test_what_a_node_writes_is_quoted_with_its_source_for_each_reader(told: Told
     )
     for text in texts:
         assert "n2 is unhealthy: its agent reports “[/data] is full”" in text
-        assert not re.search(r"<!|@here|https://|evil\.example|`", text)
+        foreign = text.replace(told.aws.outputs["DashboardUrl"], "")
+        assert not re.search(r"<!|@here|https://|evil\.example|`", foreign)
 
 
 @pytest.mark.parametrize("command", ["list", "status"])
