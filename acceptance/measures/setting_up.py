@@ -125,11 +125,18 @@ def doctor(run: Run) -> list[Row]:
 
 def node_doctor(run: Run) -> list[Row]:
     """What breaks a failover, and what the agents warn of."""
-    found = [(node, f) for node in run.instances() for f in _findings(run, node)]
+    found = list[tuple[str, Mapping[str, Any]]]()
+
+    def passes() -> bool:
+        found[:] = [(node, f) for node in run.instances() for f in _findings(run, node)]
+        return all(f["level"] != "failure" for _, f in found)
+
+    # Just after a start, the arbiter may be some reports behind.
+    is_fine = run.pace.within(passes, run.pace.message if run.has("doctor") else 0)
     # The function URL has a row of its own.
     bad = [(n, f) for n, f in found if f["level"] in {"failure", "warning"} and not _is_url(f)]
     measured = "; ".join(f"{node}: {_shown(f)}" for node, f in bad) or f"{len(found)} checks pass"
-    return [Row("node_doctor", measured, judge.good(all(f["level"] != "failure" for _, f in bad)))]
+    return [Row("node_doctor", measured, judge.good(is_fine))]
 
 
 def function_url(run: Run) -> list[Row]:
