@@ -106,7 +106,9 @@ class Stage:
         A function's lines are known when it ends, which may be after its move.
         """
         heard = max(since, self.timeline.listens_since)  # the first grant may be older
-        moves = [move for move in self.site.aws.journal.moves(since=heard) if move.to_instance]
+        calls = self.site.aws.journal.moves(since=heard)
+        # A call that is repeated, because its answer came late, has no grant of its own.
+        moves = [move for move in calls if move.to_instance not in ("", move.from_instance)]
         return len(self.timeline.since(since, "grant")) >= len(moves)
 
     def all_joined(self) -> bool:

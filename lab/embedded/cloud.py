@@ -5,10 +5,10 @@ This module wires the parts together; what each part does lives in its own modul
 
 from __future__ import annotations
 
+import itertools
 import json
 import logging
 import os
-import random
 import sys
 import time
 from typing import TYPE_CHECKING, Any, Self
@@ -96,7 +96,7 @@ class EmbeddedAws:
         self.journal = Journal(work_dir / "journal.jsonl")
         self.faults = FaultSwitch()
         self.guesses = Guesses()
-        self.times, self._chance = times, random.Random(0)  # noqa: S311 - repeatable on purpose
+        self.times, self._associations = times, itertools.count()
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.later = Later()
         self.metrics = Metrics()
@@ -343,7 +343,8 @@ class EmbeddedAws:
         is_dry = b"DryRun=true" in request.body and not self.guesses.dry_runs_are_slow
         if request.operation != "AssociateAddress" or request.principal == "lab" or is_dry:
             return 0.0
-        return self._chance.choice(self.times.associate_seconds)
+        figures = self.times.associate_seconds
+        return figures[next(self._associations) % len(figures)]
 
     @corrects("variables-of-a-function")
     def variables(self, spec: FunctionSpec) -> dict[str, str]:

@@ -41,13 +41,13 @@ class Times:
     """How long AWS takes, in seconds, where somebody has published it (`docs/timing.md`)."""
 
     associate_seconds: tuple[float, ...] = (1.0,)
-    """`AssociateAddress`: each call draws one of them."""
+    """`AssociateAddress`: the calls take them in turn."""
     delivery_seconds: float = 0.08
     """From `PutEvents` to a target."""
 
 
 PUBLISHED = Times()
-SCATTERED = Times(associate_seconds=(0.0,) * 5 + (1.0,) * 8 + (2.0, 2.0, 5.0, 10.0))
+SCATTERED = Times(associate_seconds=(1, 10, 0, 5, 1, 2, 1, 0, 1, 0, 1, 2, 1, 0, 1, 0, 1))
 """All 17 public figures, whose median is the default."""
 INSTANT = Times((0.0,), 0.0)
 

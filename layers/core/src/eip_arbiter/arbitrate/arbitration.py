@@ -116,7 +116,8 @@ class Arbiter:
                 address.phase is Phase.MOVING
                 and address.holder == node.instance_id
                 and not address.throttled
-                and self.clock() - address.changed_at_ms >= self.policy.retry_ms
+                and self.clock() - address.changed_at_ms
+                >= (self.policy.retry_ms if address.is_denied else self.policy.ec2_call_ms)
             )
             for address in claimed
         )
