@@ -27,9 +27,10 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
         site.aws.times = Times((seconds,))
         outcomes = tell(site, SCENES, outage_seconds=0, quiet=True)
         logs = "".join(site.agent_log(node).read_text() for node in site.cluster.nodes)
-    for each in outcomes:
-        print(f"EC2 takes {seconds:g} s: {each.scene}: started after {each.started_seconds} s")
-    print(*(line for line in logs.splitlines() if " fail" in line), sep="\n")
+    told = [
+        f"EC2 takes {seconds:g} s: {o.scene}: started at {o.started_seconds} s" for o in outcomes
+    ]
+    print(*told, *re.findall(".* fails .*", logs), sep="\n")  # noqa: T201 - for -rP
     assert [each.moves for each in outcomes] == [1] * len(SCENES)
     assert all(each.started_seconds for each in outcomes)
     assert "did not answer within 1.5 s" not in "".join(re.findall("URL fails.*", logs))
