@@ -67,13 +67,11 @@ def no_capacity(account: EmbeddedAccount) -> None:
 
 def broken_boot(account: EmbeddedAccount) -> None:
     def never_began() -> None:
-        assert account.cluster
         assert account.commands
-        for node in account.cluster.nodes:
-            account.cluster.freeze(node)
         account.commands.booted("n1", "running", "waiting for both nodes")
         account.commands.booted("n2", "error", "E: Could not get lock")
 
+    account.aws.faults.set("refuse", principal="n[12]")  # as if they had no agent
     account.after_boot = never_began
 
 
