@@ -28,6 +28,8 @@ Stack = dict[str, Any]
 NEVER_RAN = {"CREATE_FAILED", "ROLLBACK_COMPLETE", "ROLLBACK_FAILED"}
 UNBEGUN = "REVIEW_IN_PROGRESS"
 _BEGINNINGS = {"CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS", "DELETE_IN_PROGRESS"}
+_REFUSED_NOW = "RunbookUrl", "docs/runbook.md"
+"""A default of version 0.2, which `sam` may have saved for a stack that is gone."""
 _WHICH_STACK = ("stack_name", "region", "profile", "config_file", "config_env")
 _HOLDERS = ("Role", "User", "Group")
 _OURS = "DriftSeconds"
@@ -375,7 +377,11 @@ class Sam:
         if unknown := sorted(typed.keys() - self.defaults.keys()):
             raise RefusedError(f"There is no parameter {unknown[0]}. See docs/reference.md.")
         former, saved = defaults_of(target, stack), self.saved
-        kept = chosen(saved, former, self.defaults)
+        # A default that the stack does not have is a wish to go back to it.
+        now = values_of(stack) if former else {}
+        back = {k: v for k, v in saved.items() if k in self.defaults and now.get(k, v) != v}
+        wanted = chosen(saved, former, self.defaults) | back
+        kept = {k: v for k, v in wanted.items() if (k, v) != _REFUSED_NOW}
         # As `sam deploy --guided` writes it, with every default.
         if kept != saved and isinstance(self.saved_text, str) and "file://" not in self.saved_text:
             self.save("deploy", parameter_overrides=" ".join(_overrides(kept)))

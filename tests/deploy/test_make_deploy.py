@@ -107,18 +107,18 @@ def test_the_same_again_changes_nothing(aws: Emulator) -> None:
 def test_a_new_default_arrives_and_choices_stay_also_after_sams_own_questions(
     aws: Emulator,
 ) -> None:
-    frozen = 'DriftSeconds="15" WatchMemory="512" LogRetentionDays="7" Gone="1" RouteTablesRole=""'
+    frozen = 'DriftSeconds="15" NotifyEmail="" LogRetentionDays="7" Gone="1" RouteTablesRole=""'
     config, line = aws.home / "my.toml", "resolve_s3 = true\n"
     more = f"{line}parameter_overrides = {json.dumps(frozen)}\n"
     config.write_text(config.read_text().replace(line, more))
     newer = variant(aws, "newer.yaml", "    Default: 15\n", "    Default: 20\n")
     status, said, output = make(aws, "deploy", template=newer)
     assert (status, said.partition(" Next")[0]) == (0, f"{IT} is updated.")
-    assert "parameters: DriftSeconds, Gone, RouteTablesRole, WatchMemory\n" in output
-    assert saved(aws)["parameter_overrides"] == 'LogRetentionDays="7"'
+    assert "parameters: DriftSeconds, Gone, RouteTablesRole\n" in output
+    assert saved(aws)["parameter_overrides"] == 'LogRetentionDays="7" NotifyEmail=""', "it had another"
     values = values_of(dict(aws.stack(NAME)))
     names = ("DriftSeconds", "LogRetentionDays", "WatchMemory", "NotifyEmail")
-    assert [values[name] for name in names] == ["20", "7", "1769", "me@example.org"]
+    assert [values[name] for name in names] == ["20", "7", "1769", ""]
 
 
 def test_a_second_stack_has_its_own_answers(aws: Emulator) -> None:

@@ -33,7 +33,7 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
     print(*told, *re.findall(".* fails .*", logs), sep="\n")  # noqa: T201 - for -rP
     assert [each.moves for each in outcomes] == [1] * len(SCENES)
     assert all(each.started_seconds for each in outcomes)
-    assert "did not answer within 1.5 s" not in "".join(re.findall("URL fails.*", logs))
+    assert "URL fails" not in logs
 
 
 @pytest.mark.timeout(300)

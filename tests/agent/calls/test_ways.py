@@ -197,7 +197,9 @@ def test_events_are_put_whether_or_not_the_dualstack_name_takes_them(
     asked = by_names(monkeypatch, {DUALSTACK: answer, CLASSIC: TAKEN})
     endpoint = Endpoint("events", "1.1", Settings(region="eu-central-1"), Keys(), Clock())
     assert [endpoint.call("AWSEvents.PutEvents", {}) for _ in range(2)] == [{}, {}]
-    assert asked == ([DUALSTACK] * 2 if answer is TAKEN else [DUALSTACK, CLASSIC, CLASSIC])
+    again = [DUALSTACK] if answer == (503, b"") else []  # It may pass, and IPv6 outlives a move.
+    twice = [DUALSTACK, CLASSIC, *again, CLASSIC]
+    assert asked == ([DUALSTACK] * 2 if answer is TAKEN else twice)
 
 
 @pytest.mark.parametrize("classic", [DENIED, ExchangeError("connect", "no address")], ids=str)
@@ -257,6 +259,22 @@ def test_a_connection_is_kept_until_the_node_lost_the_address_it_was_made_from(
     assert [ask(channel), ask(channel), server.connections] == [200, 200, 1]
     channel.drop_ipv4()
     assert [ask(channel), ask(channel), server.connections] == [200, 200, 2]
+
+
+def test_a_request_whose_answer_is_lost_with_the_public_address_is_sent_again_at_once() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        channel = Channel(f"http://127.0.0.1:{listener.getsockname()[1]}", 5, 20)
+
+        def serve() -> None:
+            with listener.accept()[0] as first:
+                first.recv(4096)
+                channel.drop_ipv4()
+                with listener.accept()[0] as second:
+                    second.recv(4096)
+                    second.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+        threading.Thread(target=serve, daemon=True).start()
+        assert channel.request("GET", "/", None, {}) == (200, b"")
 
 
 def test_a_connection_from_an_address_that_is_no_longer_this_machines_is_not_used(

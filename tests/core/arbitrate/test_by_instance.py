@@ -118,6 +118,8 @@ def test_a_name_that_was_refused_is_not_asked_first_again() -> None:
 def test_a_missing_tag_does_not_hide_the_other_reason() -> None:
     ec2 = FakeEc2(InstanceId="Gateway.NotAttached", NetworkInterfaceId=NOT_ALLOWED)
     assert tries(ec2, 2) == ["Gateway.NotAttached"] * 2
+    rehearsed = Ec2Addresses(cast("Any", ec2)).dry_run("eipalloc-1", "eni-1", "10.0.0.1", "i-1")
+    assert rehearsed == "Gateway.NotAttached"
 
 
 def test_a_slow_refusal_leaves_the_other_name_to_the_next_try(

@@ -109,7 +109,8 @@ class Endpoint:
             return self._call_by(first, keys, target, body)
         except ExchangeError as error:
             # AWS's guide says in one place that PutEvents fails by the dual-stack name.
-            by_name = first.family == socket.AF_INET6 and error.kind in ("refused", "http")
+            is_doubted = first.family == socket.AF_INET6 and self._service == "events"
+            by_name = is_doubted and error.kind in ("refused", "http")
             if not others or not (by_name or error.kind in NO_WAY):
                 raise
             refusal = error if by_name else None
@@ -117,7 +118,9 @@ class Endpoint:
             answer = self._call_by(others[0], keys, target, body)
         except ExchangeError as error:
             raise (refusal or error) from error.__cause__
-        self._ways.failed(first)
+        # One error of a server is no reason to give up the way that outlives a move.
+        if refusal and refusal.kind == "refused":
+            self._ways.failed(first)
         return answer
 
     def _call_by(self, way: Way, keys: Credentials, target: str, body: bytes) -> dict[str, Any]:

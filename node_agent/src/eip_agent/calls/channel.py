@@ -5,6 +5,7 @@ What is said over it (AWS's JSON calls, the metadata service) lives in `aws` and
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import functools
 import http.client
@@ -83,8 +84,11 @@ class Channel:
         self._deadline = 0.0
 
     def drop_ipv4(self) -> None:
-        """Has the next request not use a connection over IPv4 again; from any thread."""
-        self._ipv4_left = True
+        """Ends a connection over IPv4, from any thread; a request that waits is sent again."""
+        self._ipv4_left, sock = True, self._connection.sock
+        if sock is not None and sock.family == socket.AF_INET:
+            with contextlib.suppress(OSError):  # It has ended already.
+                socket.socket.shutdown(sock, socket.SHUT_RDWR)  # below TLS, which has its thread
 
     def request(
         self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
@@ -100,7 +104,7 @@ class Channel:
             return self._exchange(method, path, body, headers)
         except OSError as error:
             self._connection.close()
-            if not kept:
+            if not (kept or self._ipv4_left):
                 raise ExchangeError("connection", _told(error)) from error
         # A connection that we kept had ended meanwhile: try once more, over a new one.
         return self.request(method, path, body, headers)

@@ -111,13 +111,15 @@ class Ec2Addresses:
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
     ) -> str | None:
         """One AssociateAddress with DryRun, or one by each name."""
-        code = None
+        codes = []
         for name in self._names(interface_id, instance_id):
             code = self._call(allocation_id, private_ip, name, refused, AllowReassociation=True)
             if code is None or code in THROTTLED:
-                break
-            self._refused_at[name] = time.monotonic()
-        return code
+                return code
+            if code == NOT_ALLOWED:
+                self._refused_at[name] = time.monotonic()
+            codes.append(str(code))
+        return min(codes, key=lambda code: code == NOT_ALLOWED)
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """One DescribeAddresses by tag."""
