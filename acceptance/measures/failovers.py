@@ -86,7 +86,7 @@ def _failover(run: Run, row_id: str, act: Callable[[str, str], float], then: str
         deaf = _deaf(run, answers)
         began = act(holder, standby)
         served = run.pace.until(
-            lambda: time.time() if serves(run.operate("status"), standby) else None,
+            lambda: time.time() if _serves(run, standby) else None,
             f"the service and its addresses are on {standby}",
             run.pace.failover,
             every=min(1.0, run.pace.look),
@@ -112,6 +112,14 @@ def _failover(run: Run, row_id: str, act: Callable[[str, str], float], then: str
         measured = f"{row.measured}; afterwards: {trouble} The run {helped}."
         row = replace(row, measured=measured, verdict="otherwise")
     return [row, client]
+
+
+def _serves(run: Run, node: str) -> bool:
+    """One `status` that fails says nothing of the failover."""
+    try:
+        return serves(run.operate("status"), node)
+    except AcceptanceError:
+        return False
 
 
 def _need_well(run: Run, row_id: str) -> None:
