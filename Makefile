@@ -20,7 +20,7 @@ NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 export SAM_CLI_TELEMETRY := 0
 
-.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
+.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
 
 help: ## List the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -51,6 +51,9 @@ test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test
 
 soak: $(VENV)/.dev ## Search for rare faults: MINUTES=60, ARGS="--only rounds"
 	@cd tests && ../$(PY) -m soak --minutes $(MINUTES) $(ARGS)
+
+assumptions: $(VENV)/.dev ## Run the acceptance run in an emulated account, with each assumption about AWS false in turn
+	@ALL_ASSUMPTIONS=1 $(PY) -m pytest -q -n 3 tests/account/test_assumptions.py $(ARGS)
 
 clusters: $(VENV)/.dev ## Compare the doctor with Pacemaker's scheduler on drawn clusters: DRAWS=100, SEED=7
 	@FIRST_DRAW=$(SEED) DRAWS=$(DRAWS) $(PY) -m pytest -q -n 2 tests/agent/doctor/test_doctor_generated.py $(ARGS)
