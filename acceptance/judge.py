@@ -168,6 +168,10 @@ def gap(row_id: str, answers: Sequence[Answer], target: str, began: float, waite
     if not there:
         measured = f"no page of {target} came in {waited:.0f} s"
         return Row(row_id, measured, "otherwise", {"gap": None, "back": None})
+    if (last := max(answers, key=lambda answer: answer.at).node) != target:
+        measured = f"{target} answered, and then {last} again"
+        return Row(row_id, measured, "otherwise", {"gap": None, "back": None})
+    times.append(began + waited)  # The silence at the end counts too.
     # The former node answers until EC2 has taken the address from it.
     since = max((at for at in times if at <= began), default=times[0])
     pairs = itertools.pairwise(at for at in times if at >= since)

@@ -26,6 +26,7 @@ _PRIVATE = (
     (r"\S*X-Amz-\S+|[\w%+=-]{100,}", "REMOVED"),
     (r"\b(?:AKIA|ASIA|AROA|AIDA)[A-Z0-9]{12,}", "KEY"),  # the account can be computed from it
     (r"(?<![0-9])(?<![0-9]\.)[0-9]{12}(?![0-9])", "ACCOUNT"),
+    (r"\bo-[a-z0-9]{10,32}\b", "ORGANIZATION"),
     (r":(user|assumed-role|federated-user)/[\w+=,.@/-]+", r":\1/NAME"),
 )
 

@@ -61,7 +61,8 @@ _REFUSED, _DENIED = "yes: UnauthorizedOperation", "no: AccessDeniedException"
 # fmt: off
 QUESTIONS: Mapping[str, Question] = {
     "quotas": Question(
-        "Do the quotas leave room?", "4 vCPUs, 2 Elastic IPs, 1 VPC, 10 Lambda executions",
+        "Do the quotas leave room?",
+        "4 vCPUs, 2 Elastic IPs, 1 VPC, 10 Lambda executions, if readable",
         "Reports can be throttled. Ask for more concurrent executions in Service Quotas."),
     "control_stack": Question(
         "Does the arbiter's stack deploy?", "yes, with a function URL",
@@ -69,7 +70,7 @@ QUESTIONS: Mapping[str, Question] = {
         "any other reason, correct what CloudFormation names, then run with --resume."),
     "nodes_stack": Question(
         "Does the classic stack deploy?", "yes",
-        "There is no cluster. Correct what CloudFormation names, or take another --region."),
+        "Correct what CloudFormation names, or take another --region."),
     "tags": Question(
         "What did CloudFormation tag?", "both instances; their interfaces or not",
         f"The arbiter ignores an instance without the tag. The run added it: {TAG_IT}."),

@@ -27,7 +27,10 @@ def tags(run: Run) -> list[Row]:
     ec2, address = run.account.client("ec2"), addresses.own_address(run)
     instance = run.instances()[run.holder()[1]]
     interface = run.interface(instance)
-    by_instance, by_interface = {"InstanceId": instance}, {"NetworkInterfaceId": interface}
+    (found,) = ec2.describe_network_interfaces(NetworkInterfaceIds=[interface])["NetworkInterfaces"]
+    place = {"PrivateIpAddress": found["PrivateIpAddress"]}  # as the functions send it
+    by_instance = {"InstanceId": instance, **place}
+    by_interface = {"NetworkInterfaceId": interface, **place}
     function = _as_function(run)
 
     def answer(target: Mapping[str, str], expected: str) -> tuple[str, str]:

@@ -50,11 +50,22 @@ def nodes_stack(run: Run) -> list[Row]:
     if run.stacks.find(names.classic) is not None:
         run.stacks.change(names.classic, "AdminCidr", admin_cidr(client))
         return [Row("nodes_stack", "deployed", "as expected")]
-    zones = room.zones(run.account)
-    parameters = classic_parameters(s3, names, run.agent_package(), client, zones)
-    run.stacks.make(names.classic, template_of(s3, names.bucket, CLASSIC), parameters)
-    where = f" in {' and '.join(zones)}" if all(zones) else ""
-    return [Row("nodes_stack", f"deployed{where}", "as expected")]
+    template = template_of(s3, names.bucket, CLASSIC)
+
+    def make(zones: tuple[str, str]) -> None:
+        parameters = classic_parameters(s3, names, run.agent_package(), client, zones)
+        run.stacks.make(names.classic, template, parameters)
+
+    try:
+        make(("", ""))  # as a user does: the template chooses
+    except (AcceptanceError, ClientError) as error:
+        if "Zone" not in str(error) or not all(zones := room.zones(run.account)):
+            raise
+        run.stacks.delete(names.classic)
+        make(zones)
+        given = "FirstZone={} SecondZone={}".format(*zones)
+        return [Row("nodes_stack", f"only with {given}: {error}", "otherwise")]
+    return [Row("nodes_stack", "deployed", "as expected")]
 
 
 def tags(run: Run) -> list[Row]:

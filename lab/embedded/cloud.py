@@ -341,7 +341,8 @@ class EmbeddedAws:
     def _seconds_of(self, request: Request) -> float:
         """How long EC2 takes before it acts. What the lab sets up happened long ago."""
         is_dry = b"DryRun=true" in request.body and not self.guesses.dry_runs_are_slow
-        if request.operation != "AssociateAddress" or request.principal == "lab" or is_dry:
+        is_at_once = is_dry or request.is_delayed or request.principal == "lab"
+        if request.operation != "AssociateAddress" or is_at_once:
             return 0.0
         figures = self.times.associate_seconds
         return figures[next(self._associations) % len(figures)]

@@ -166,7 +166,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         told = f"fault:{fault.mode}"
         if fault.mode == "slow":
             fault.ended.wait(fault.seconds)
-            return self.server.dispatch(request), ""
+            return self.server.dispatch(dataclasses.replace(request, is_delayed=True)), ""
         if fault.mode == "lost_reply":
             return None, f"{told}:{outcome_of(self.server.dispatch(request))}"
         if fault.mode in {"error", "throttle"}:

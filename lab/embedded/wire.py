@@ -56,6 +56,8 @@ class Request:
     region: str
     resource: str = ""
     """For Lambda the function's name from the path, for EC2 the route table that it is about."""
+    is_delayed: bool = False
+    """A fault has said how long it takes."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

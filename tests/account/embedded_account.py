@@ -72,6 +72,7 @@ class EmbeddedAccount:
         self.cluster: SimulatedCluster | None = None
         self.commands: SimulatedCommands | None = None
         self._cut: set[str] = set()
+        self.has_ipv6 = True
         self.layout = LAYOUT
         self.internet, self.roles = FakeInternet(aws), FakeRoles(aws)
         self.quotas = {"L-1216C47A": 5.0, "L-0263D0A3": 5.0, "L-F678F1CE": 5.0}
@@ -283,6 +284,15 @@ class EmbeddedAccount:
         cut = cut_by_faults(self.aws)
 
         def way_changed(node: str, works: bool) -> None:
+            # There is one endpoint here for both families. Only a probe insists on IPv4.
+            ran = (
+                [text for on, text in self.commands.carried_out if on == node]
+                if self.commands
+                else []
+            )
+            is_probed = bool(ran) and "setsid" in ran[-1]
+            if self.has_ipv6 and not is_probed and node not in self._cut:
+                return
             (self._cut.discard if works else self._cut.add)(node)
             cut(node, None if works else "unreachable")
             self.aws.faults.break_connections(node)

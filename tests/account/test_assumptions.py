@@ -41,6 +41,14 @@ def layout(**changes: Any) -> Turn:
     return lambda account: setattr(account, "layout", replace(account.layout, **changes))
 
 
+def no_way_back(account: EmbeddedAccount) -> None:
+    account.layout, account.has_ipv6 = replace(account.layout, assigns_again=False), False
+
+
+def no_zones(account: EmbeddedAccount) -> None:
+    account.fails = lambda _, given: "Zones: no answer" if given.get("FirstZone") == "" else ""
+
+
 def slow_moves(account: EmbeddedAccount) -> None:
     account.aws.times = replace(account.aws.times, associate_seconds=(5.5,))
 
@@ -104,11 +112,12 @@ CASES: dict[str, tuple[Turn, str]] = {
     "Packets follow an Elastic IP within 20 s": (
         layout(mapping_seconds=35.0, independent=True), "plan with the measured time"),
     "The old node gets a new public address, or has IPv6": (
-        layout(assigns_again=False), "PrivateEndpoints=yes"),
+        no_way_back, "PrivateEndpoints=yes"),
     "IAM knows the instance of a node's credentials": (
         guess("credentials_name_their_instance"), "without the condition on ec2:SourceInstanceARN"),
     "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), "SecondWay=none"),
     "The function URL names the instance": (guess("url_names_the_instance"), "SecondWay=none"),
+    "The classic stack finds its zones": (no_zones, "FirstZone=eu-central-1a"),
     "The region has function URLs": (no_urls, "SecondWay=none"),
     "The account lets the functions move addresses": (denied_moves, "service control policy"),
     "The first boots finish": (broken_boot, "Could not get lock"),

@@ -103,11 +103,15 @@ def test_a_call_and_its_dry_run_have_to_agree() -> None:
 def test_a_clients_gap_is_the_longest_time_without_a_page_since_the_cause() -> None:
     seen = [(0, "n1"), (9.9, "n1"), (10.5, "n1"), (12, "n2"), (17, "n2"), (17.1, "n2")]
     answers = [Answer(*one) for one in seen]
-    row = judge.gap("order_client", answers, "n2", 10, 60)
+    row = judge.gap("order_client", answers, "n2", 10, 8)
     assert (row.verdict, row.figures) == ("as expected", {"gap": 5, "back": 2})
+    assert judge.gap("order_client", answers, "n2", 10, 60).verdict == "otherwise", "it ended"
+    assert (
+        judge.gap("order_client", [*answers, Answer(18, "n1")], "n2", 10, 8).verdict == "otherwise"
+    )
     assert judge.gap("order_client", answers[:3], "n2", 10, 60).verdict == "otherwise"
     late = [*answers[:3], Answer(41, "n2")]
-    assert judge.gap("order_client", late, "n2", 10, 60).verdict == "otherwise"
+    assert judge.gap("order_client", late, "n2", 10, 31).verdict == "otherwise"
     assert judge.reach([5.0, 21.0], 60).verdict == "otherwise"
 
 
