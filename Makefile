@@ -91,7 +91,7 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 	$(VENV)/bin/ruff format --check $(SOURCES)
 	$(VENV)/bin/ruff check $(SOURCES)
 	$(VENV)/bin/mypy layers/contract/src layers/core/src node_agent/src cli/src lab tests bench spec acceptance release
-	$(VENV)/bin/mypy node_agent/packaging/build.py node_agent/packaging/repository.py
+	$(VENV)/bin/mypy node_agent/packaging/*.py
 	$(VENV)/bin/mypy functions/arbitrate/handler.py
 	$(VENV)/bin/mypy functions/operate/handler.py
 	$(VENV)/bin/mypy functions/watch/handler.py

@@ -6,6 +6,7 @@ import argparse
 import hashlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -111,6 +112,8 @@ def make(source: Path, folder: Path, sam: Path, key: str | None) -> str:
     (folder / "CHANGES.md").write_text(changes(source, version))
     sign = ["--sign", key] if key else []
     _output(sys.executable, source / "node_agent/packaging/build.py", folder, *sign)
+    # With the .deb and the .rpm in it; the wheel would make one without them.
+    shutil.copy(folder / "eip-agent.sh", source / "cli/src/eip_arbiter_cli")
     pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation")
     _output(*pip, "--wheel-dir", folder, source / "cli")
     _output(sam, "build", "--build-dir", source / "built", folder=source)

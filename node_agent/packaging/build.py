@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Builds the agent's packages: a .deb, an .rpm, and the agent alone as one file. Needs no root.
+"""Builds the agent's packages: a .deb, an .rpm, and one file that installs it. Needs no root.
 
-One staged tree feeds all three. The formats' own tools pack it (`dpkg-deb`, and `rpmbuild` of
+One list of files feeds all three. The formats' own tools pack it (`dpkg-deb`, and `rpmbuild` of
 Debian's package `rpm`): they are on any Debian, and leave nothing to us but two descriptions.
 Everything is dated SOURCE_DATE_EPOCH, by default the last commit's time, and sorted, so that one
 commit gives the same bytes everywhere.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import email.utils
 import hashlib
+import io
 import json
 import os
 import re
@@ -59,7 +60,9 @@ from eip_agent.__main__ import main
 
 sys.exit(main())
 """
-TOOLS = {"deb": "dpkg-deb", "rpm": "rpmbuild", "pyz": "python3", "sbom": "python3"}
+TOOLS = {"deb": "dpkg-deb", "rpm": "rpmbuild", "sh": "python3", "sbom": "python3"}
+DEB, RPM = "eip-agent_{}_all.deb", "eip-agent-{}-1.noarch.rpm"
+Files = dict[str, tuple[bytes, int]]
 MAINTAINER = os.environ.get("MAINTAINER", "EIP Arbiter <packages@eip-arbiter.invalid>")
 """Whom users of the packages write to; the default address tells that nobody answers there."""
 
@@ -82,7 +85,7 @@ def main() -> int:
     folder.mkdir(parents=True, exist_ok=True)
     for kind in kinds:
         with tempfile.TemporaryDirectory() as work:
-            made = {"deb": deb, "rpm": rpm, "pyz": pyz, "sbom": sbom}[kind](
+            made = {"deb": deb, "rpm": rpm, "sh": sh, "sbom": sbom}[kind](
                 Path(work), folder, arguments.version
             )
         if arguments.sign:
@@ -117,7 +120,7 @@ def deb(work: Path, folder: Path, version: str) -> Path:
     text = control.format(version=version, kilobytes=kilobytes, maintainer=MAINTAINER)
     _write(tree / "DEBIAN/control", text.encode(), 0o644)
     _date(tree)
-    made = folder / f"eip-agent_{version}_all.deb"
+    made = folder / DEB.format(version)
     _run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, made)
     return made
 
@@ -138,23 +141,56 @@ def rpm(work: Path, folder: Path, version: str) -> Path:
     }
     defines = [f"--define={name} {value}" for name, value in values.items()]
     _run("rpmbuild", "--quiet", "-bb", *defines, PACKAGING / "rpm/eip-agent.spec")
-    name = f"eip-agent-{version}-1.noarch.rpm"
+    name = RPM.format(version)
     return Path(shutil.copy(work / "rpm/RPMS/noarch" / name, folder / name))
 
 
-def pyz(_work: Path, folder: Path, _version: str) -> Path:
-    """Packs the agent alone as one zip file to run; `zipapp` would neither sort nor date it."""
-    made = folder / "eip-agent.pyz"
-    date = (1980, 1, 1, 0, 0, 0)
-    with made.open("wb") as file:
-        file.write(b"#!/usr/bin/python3 -BIS\n")
-        # Not compressed: what Python's zlib makes of the same bytes differs from one to another.
-        with zipfile.ZipFile(file, "w", zipfile.ZIP_STORED) as archive:
-            archive.writestr(zipfile.ZipInfo("__main__.py", date), MAIN)
-            for path, name in _modules():
-                archive.writestr(zipfile.ZipInfo(name, date), path.read_bytes())
-    made.chmod(0o755)
-    return made
+def sh(_work: Path, folder: Path, version: str) -> Path:
+    """Writes the single file. It carries the packages of its version that are in the folder."""
+    names = (name.format(_sortable(version)) for name in (DEB, RPM))
+    packages = [folder / name for name in names if (folder / name).exists()]
+    _write(folder / "eip-agent.sh", single_file(version, *packages), 0o755)
+    return folder / "eip-agent.sh"
+
+
+def single_file(version: str, *packages: Path) -> bytes:
+    """The installer: the agent's launcher, which finds a Python, before a zip file that it runs.
+
+    It needs neither a tool nor git: `pip install ./cli` makes it on anybody's machine.
+    """
+    version, files = _sortable(version), contents()
+    files[f"{PRIVATE}/uninstall"] = _uninstall(version, files), 0o755
+    members = {f"tree/{name}": file for name, file in _with_list(files).items()}
+    members["version"] = version.encode(), 0o644
+    members["__main__.py"] = (PACKAGING / "install.py").read_bytes(), 0o644
+    members["postinst"] = (PACKAGING / "deb/postinst").read_bytes(), 0o644
+    members.update({f"agent{path.suffix}": (path.read_bytes(), 0o644) for path in packages})
+    packed = io.BytesIO()
+    # Not compressed: what Python's zlib makes of the same bytes differs from one to another.
+    with zipfile.ZipFile(packed, "w", zipfile.ZIP_STORED) as archive:
+        for name, (content, mode) in sorted(members.items()):
+            member = zipfile.ZipInfo(name)
+            member.create_system, member.external_attr = 3, mode << 16  # Unix, wherever it is built
+            archive.writestr(member, content)
+    launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING / "eip-agent").read_text())
+    return launcher.replace(f"/{PRIVATE}", '"$0"').encode() + packed.getvalue()
+
+
+def _uninstall(version: str, files: Files) -> bytes:
+    """What `dpkg --remove` does, by the package's own scripts. It deletes itself last."""
+    before, after = ((PACKAGING / "deb" / name).read_text() for name in ("prerm", "postrm"))
+    others = [f"/{name}" for name in files if not name.startswith((PRIVATE, "etc/"))]
+    return f"""#!/bin/sh
+# eip-agent {version} came without a package. This removes it; its settings and its user stay.
+[ "$(id -u)" = 0 ] || {{ echo "eip-agent: only root can remove it. Type: sudo $0" >&2; exit 1; }}
+set -- remove
+if [ -e /{UNITS}/eip-agent.service ]; then
+{before}fi
+rm -f {" ".join(others)}
+rmdir /usr/lib/ocf/resource.d/eip-arbiter /{UNITS}/nftables.service.d 2>/dev/null || :
+{after}rm -rf /{PRIVATE}
+echo "eip-agent is removed. Its settings stay in /etc/eip-agent."
+""".encode()
 
 
 def sbom(work: Path, folder: Path, version: str) -> Path:
@@ -188,17 +224,27 @@ def sbom(work: Path, folder: Path, version: str) -> Path:
     return made
 
 
+def contents() -> Files:
+    """Content and mode of what every form puts on a node. Manual pages are not compressed yet."""
+    files = {target: (source.read_bytes(), mode) for source, target, mode in FILES}
+    files[f"{PRIVATE}/__main__.py"] = MAIN.encode(), 0o644
+    for path, name in _modules():
+        files[f"{PRIVATE}/{name}"] = path.read_bytes(), 0o644
+    for page in sorted((NODE_AGENT / "man").glob("*.[1-8]")):
+        files[f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz"] = page.read_bytes(), 0o644
+    return files
+
+
+def _with_list(files: Files) -> Files:
+    """Adds their list: by it, a package and the single file remove what is not of their version."""
+    names = sorted(name for name in [*files, f"{PRIVATE}/files"] if name.startswith("usr/"))
+    return {**files, f"{PRIVATE}/files": ("".join(f"/{name}\n" for name in names).encode(), 0o644)}
+
+
 def stage(tree: Path) -> None:
     """Lays out the files as they will lie on a node."""
-    for source, target, mode in FILES:
-        _write(tree / target, source.read_bytes(), mode)
-    _write(tree / PRIVATE / "__main__.py", MAIN.encode(), 0o644)
-    for path, name in _modules():
-        _write(tree / PRIVATE / name, path.read_bytes(), 0o644)
-    for page in (NODE_AGENT / "man").iterdir():
-        section = page.suffix[1:]
-        packed = _packed(page.read_bytes())
-        _write(tree / f"usr/share/man/man{section}/{page.name}.gz", packed, 0o644)
+    for name, (content, mode) in _with_list(contents()).items():
+        _write(tree / name, _packed(content) if name.endswith(".gz") else content, mode)
 
 
 def _stage_for_deb(tree: Path, version: str) -> None:

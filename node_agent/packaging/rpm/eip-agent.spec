@@ -55,9 +55,14 @@ else
     getent passwd eip-agent >/dev/null || useradd --system --user-group --groups haclient \
         --home-dir / --shell /usr/sbin/nologin --comment "EIP Arbiter node agent" eip-agent
 fi
+left=$(find /usr/lib/eip-agent -type f | grep -vxFf /usr/lib/eip-agent/files || :)
+case $left in
+*/uninstall*) echo "$left" | xargs -d '\n' rm -f ;;
+*) left= ;;
+esac
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
-if [ "$1" -gt 1 ]; then
+if [ "$1" -gt 1 ] || [ -n "$left" ]; then
     systemctl try-restart eip-agent.service ||
         echo "eip-agent.service does not start again: see journalctl -u eip-agent" >&2
 fi
