@@ -92,6 +92,7 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 	$(VENV)/bin/ruff check $(SOURCES)
 	$(VENV)/bin/mypy layers/contract/src layers/core/src node_agent/src cli/src lab tests bench spec acceptance release
 	$(VENV)/bin/mypy node_agent/packaging/*.py
+	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
 	$(VENV)/bin/mypy functions/arbitrate/handler.py
 	$(VENV)/bin/mypy functions/operate/handler.py
 	$(VENV)/bin/mypy functions/watch/handler.py
@@ -108,9 +109,10 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 
 check: test lint build test-all ## Run everything that CI runs, the quick tests first
 
+# The vendor layer calls `python3 -m pip`, and Debian's own Python has no pip.
 build: .venv-sam/.ok ## Validate and build the stack with sam, without Docker
 	.venv-sam/bin/sam validate --lint --region eu-central-1
-	.venv-sam/bin/sam build
+	PATH="$(CURDIR)/.venv-sam/bin:$$PATH" .venv-sam/bin/sam build
 
 deploy: build ## Deploy the stack to your AWS account: ARGS=--guided the first time
 	@.venv-sam/bin/python -m release.deploy deploy $(ARGS)

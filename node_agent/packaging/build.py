@@ -177,7 +177,7 @@ def single_file(version: str, *packages: Path) -> bytes:
 
 
 def _uninstall(version: str, files: Files) -> bytes:
-    """What `dpkg --remove` does, by the package's own scripts. It deletes itself last."""
+    """What `dpkg --remove` does, by the package's own scripts."""
     before, after = ((PACKAGING / "deb" / name).read_text() for name in ("prerm", "postrm"))
     others = [f"/{name}" for name in files if not name.startswith((PRIVATE, "etc/"))]
     return f"""#!/bin/sh

@@ -1,3 +1,4 @@
+# ruff: noqa: INP001 - no package
 """Installs or updates the agent on this node: sh eip-agent.sh [setting=value]...
 
 This is `__main__.py` of the single file, a zip file behind a few lines of shell. It checks first,
@@ -170,7 +171,7 @@ def install(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool) -> N
         )
     else:
         lay_out(files)
-        if PENDING.exists():  # the package's own script makes the user
+        if PENDING.exists() or run("id", "eip-agent")[0]:  # the package's script makes the user
             must("sh", "-c", archive.read("postinst").decode(), "postinst", "configure")
         say(f"eip-agent {version} is installed. To remove it: {PRIVATE}/uninstall")
 

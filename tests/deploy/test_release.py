@@ -85,13 +85,23 @@ def test_it_has_all_that_a_version_consists_of(made: Path) -> None:
         "CHANGES.md",
         f"eip-agent_{__version__}_all.deb",
         f"eip-agent-{__version__}-1.noarch.rpm",
-        "eip-agent.pyz",
+        "eip-agent.sh",
         f"eip-agent-{__version__}.cdx.json",
         f"eip-arbiter-{__version__}.cdx.json",
         f"eip_arbiter-{__version__}-py3-none-any.whl",
         "stack/template.yaml",
     } <= listed
     assert (made / "CHANGES.md").read_text().startswith(f"## {__version__}")
+
+
+def test_the_command_carries_the_releases_own_packages(made: Path) -> None:
+    (wheel,) = made.glob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        assert archive.read("eip_arbiter_cli/eip-agent.sh") == (made / "eip-agent.sh").read_bytes()
+    with zipfile.ZipFile(made / "eip-agent.sh") as archive:
+        for kind in ("deb", "rpm"):
+            (package,) = made.glob(f"*.{kind}")
+            assert archive.read(f"agent.{kind}") == package.read_bytes()
 
 
 def test_the_list_of_parts_names_whatever_is_somebody_elses(made: Path) -> None:
@@ -247,9 +257,9 @@ def test_terraform_deploys_it_and_connects_a_cluster(aws: Emulator, tmp_path: Pa
     instances = ec2.run_instances(ImageId="ami-1", MinCount=2, MaxCount=2)["Instances"]
     network = ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
     subnet = ec2.create_subnet(VpcId=network, CidrBlock="10.0.0.0/24")["Subnet"]["SubnetId"]
-    interfaces = [ec2.create_network_interface(SubnetId=subnet) for _ in range(2)]
+    interface = ec2.create_network_interface(SubnetId=subnet)["NetworkInterface"]
     ids = [instance["InstanceId"] for instance in instances]
-    ids += [made["NetworkInterface"]["NetworkInterfaceId"] for made in interfaces]
+    ids.append(interface["NetworkInterfaceId"])
     address = ec2.allocate_address(Domain="vpc")["AllocationId"]
     terraform = Terraform(tmp_path / "terraform")
     terraform.use(aws.url, REGION, BUCKET, ids, address)
@@ -263,6 +273,7 @@ def test_terraform_deploys_it_and_connects_a_cluster(aws: Emulator, tmp_path: Pa
     }
     assert tags == {
         *((what, "eip-arbiter:cluster", "web") for what in [*ids, address]),
+        (ids[1], "eip-arbiter:interface", ids[2]),
         (address, "eip-arbiter:resource", "eip"),
         (address, "eip-arbiter:stack", "eip-arbiter"),
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -109,7 +110,9 @@ def test_what_is_built_between_two_releases_is_older_than_the_next_one(signed: P
     of_python = said.replace("~", ".")
     assert Version(of_python) < Version(__version__)
     assert wheel.name == f"eip_arbiter-{of_python}-py3-none-any.whl"
-    assert output(signed / "eip-agent.pyz", "--version").split()[-1] == of_python
+    with zipfile.ZipFile(signed / "eip-agent.sh") as single:
+        assert single.read("version").decode() == said
+        assert of_python in single.read("tree/usr/lib/eip-agent/eip_agent/__init__.py").decode()
     template = yaml.safe_load((signed / "stack/serverless-repository.yaml").read_text())
     about = template["Metadata"]["AWS::ServerlessRepo::Application"]
     assert about["SemanticVersion"] == said.replace("~dev", "-dev.")

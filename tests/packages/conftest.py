@@ -23,7 +23,7 @@ class Built:
 
     deb: Path
     rpm: Path
-    pyz: Path
+    single: Path
     sbom: Path
 
 

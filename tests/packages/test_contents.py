@@ -125,7 +125,7 @@ def test_one_commit_gives_the_same_bytes_whatever_the_umask_and_the_folder(
     for one, other in (
         (built.deb, again.deb),
         (built.rpm, again.rpm),
-        (built.pyz, again.pyz),
+        (built.single, again.single),
         (built.sbom, again.sbom),
     ):
         assert one.read_bytes() == other.read_bytes(), one.name
@@ -137,23 +137,6 @@ def test_another_python_builds_the_same_bytes(built: Built, tmp_path: Path) -> N
         again = build(tmp_path / str(at), "1.0.0", other)
         for one, two in zip(astuple(built), astuple(again), strict=True):
             assert one.read_bytes() == two.read_bytes(), (one.name, other)
-
-
-def test_the_single_file_is_the_whole_agent(built: Built, tmp_path: Path) -> None:
-    """It knows its settings, and finds no agent: nothing but the file itself is there."""
-    config = tmp_path / "agent.conf"
-    config.write_text(f"[agent]\ncluster_id = c\nbus = b\ntable = tab\nsocket = {tmp_path}/s\n")
-    done = subprocess.run(
-        [built.pyz, "status", "--config", config],
-        cwd=tmp_path,
-        env={"PATH": os.defpath},
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=20,
-    )
-    assert (done.returncode, done.stdout) == (69, "")
-    assert "no agent answers" in done.stderr
 
 
 def test_the_distributions_own_judges_find_nothing_that_is_not_argued(built: Built) -> None:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from eip_arbiter_cli import carried
 from needs import needed
 from packages.conftest import ROOT, Built
 
@@ -38,7 +39,9 @@ def machine(
     folder = tmp_path_factory.mktemp("booted")
     facts = folder / "facts.json"
     facts.write_text(json.dumps(FACTS))
-    given = [built.deb, newer.deb, facts, ROOT / "lab/embedded/imds.py"]
+    plain = folder / "plain.sh"
+    plain.write_bytes(carried.installer({}))
+    given = [built.deb, newer.deb, newer.single, plain, facts, ROOT / "lab/embedded/imds.py"]
     with Booted(folder / "box", given, with_agent(built.deb)) as made:
         yield made
 
@@ -128,3 +131,22 @@ def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: Booted) -> None:
     machine.run("dpkg", "--no-triggers", "--purge", "eip-agent")
     assert shown(machine, "LoadState") == "not-found"
     assert "skuid" not in machine.run("nft", "list", "ruleset").stdout
+
+
+def test_the_single_file_starts_it_and_restarts_it_only_for_a_change(machine: Booted) -> None:
+    """After the purge above: first without a package, and then with one."""
+    install = ("sh", "/srv/given/plain.sh", "cluster_id=web", "bus=bus", "table=table")
+    pids = []
+    for command in (install, install, (*install, "resources=vip")):
+        machine.run(*command)
+        assert (shown(machine, "ActiveState"), shown(machine, "UnitFileState")) == (
+            "active",
+            "enabled",
+        )
+        pids.append(shown(machine, "MainPID"))
+    assert pids[0] == pids[1] != pids[2]
+    machine.run("/usr/lib/eip-agent/uninstall")
+    assert (shown(machine, "LoadState"), shown(machine, "MainPID")) == ("not-found", "0")
+    machine.run("sh", "/srv/given/eip-agent.sh", "cluster_id=web")
+    assert shown(machine, "ActiveState") == "active"
+    machine.run("dpkg", "--status", "eip-agent")

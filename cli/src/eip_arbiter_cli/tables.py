@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 from rich.console import Console, Group, RenderableType
@@ -163,8 +163,8 @@ def order(standing: Mapping[str, Any] | None) -> str:
 
 def local(moment: str) -> str:
     """The arbiter's ISO time in UTC as the time on this machine's clock, with its zone."""
-    at = datetime.fromisoformat(moment).astimezone()
-    day = "" if at.date() == datetime.now(UTC).astimezone().date() else f"{at:%Y-%m-%d} "
+    at = datetime.fromisoformat(moment.replace("Z", "+00:00")).astimezone()  # 3.9 knows no Z
+    day = "" if at.date() == datetime.now().astimezone().date() else f"{at:%Y-%m-%d} "
     return f"{day}{at:%H:%M:%S %Z}"
 
 
