@@ -152,7 +152,8 @@ def install(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool) -> N
     if order(has) > order(version) and not may_downgrade:
         sys.exit(
             f"eip-agent: this node has {has}, which is newer than {version}. Nothing was changed.\n"
-            f"Use eip-arbiter {has}, or type: sh {sys.argv[0]} --downgrade"
+            "Update eip-arbiter. To go back, get this file with `eip-arbiter join --save FILE`,"
+            " and type here: sh FILE --downgrade"
         )
     manager = kind or packaged("pacemaker")[0]
     if kind and has == version:
