@@ -203,7 +203,8 @@ def remove(target: Target, ask: Callable[[str], str]) -> str:
     if clusters:
         plan.append(
             f"WARNING: the stack serves these clusters: {', '.join(clusters)}. Without it, each "
-            "one that still runs loses its service at the next failover or restart."
+            "one that still runs loses its service at the next failover or restart. "
+            "To take one out first, see docs/leave.md."
         )
     if ask("\n".join([*plan, "To go on, type the stack's name: "])) != target.name:
         raise RefusedError(f"Nothing was removed. To start again, type: {target.make('remove')}")
@@ -276,8 +277,9 @@ def _table(target: Target, made: Mapping[str, list[str]]) -> str:
 
 def _clusters(target: Target, table: str) -> list[str] | None:
     """The clusters in the table; None if there is no table."""
-    asked = {"TableName": table, "ProjectionExpression": "pk, sk"}
-    found = target.all("dynamodb", "scan", "Items[?sk.S == 'state'].pk.S", **asked)
+    asked = {"TableName": table, "ProjectionExpression": "pk, sk, a"}
+    # One that has left has no addresses.
+    found = target.all("dynamodb", "scan", "Items[?sk.S == 'state' && a.M != `{}`].pk.S", **asked)
     keys = _unless("ResourceNotFound", found) if table else None
     return None if keys is None else sorted(key.removeprefix("cluster#") for key in keys)
 
@@ -302,6 +304,8 @@ def _delete_table(target: Target, table: str) -> None:
 
 def _what_is_left(target: Target, table: str, stack: Stack) -> str:
     lines = ["Left: sam's stack aws-sam-cli-managed-default with its bucket, if sam made one."]
+    bucket = f"eip-arbiter-{stack['StackId'].split(':')[4]}-{target.region}"
+    lines.append(f"Left: the bucket {bucket}, if `eip-arbiter join` made it. Its files expire.")
     if table:
         unprotect = f"dynamodb update-table --table-name {table} --no-deletion-protection-enabled"
         delete = f"dynamodb delete-table --table-name {table}"

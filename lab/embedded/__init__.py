@@ -5,7 +5,8 @@ The way in is `lab.embedded.cloud.EmbeddedAws`. This file imports nothing, so th
 
 What is real: the template, the functions' code, the Lambda runtime client (`awslambdaric`), boto3
 and the wire protocols. What is simulated: DynamoDB, EC2, SQS, SNS and CloudWatch (moto, in memory,
-with corrections), EventBridge and Lambda's control plane (written here). What is absent: IAM
-(but for the tags that restrict a move) and signatures (never checked). `docs/fidelity.md` lists
+with corrections), EventBridge and Lambda's control plane (written here). S3 and Systems Manager are
+fakes, and moto's IAM keeps roles. What is absent: permissions (but for the tags that restrict a
+move) and signatures (never checked). `docs/fidelity.md` lists
 what was taught by hand. What is not supported is answered with an error that says so.
 """

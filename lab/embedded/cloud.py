@@ -26,6 +26,7 @@ from lab.embedded import (
     simulated,
 )
 from lab.embedded.alarms import MINUTE, Alarms, Change
+from lab.embedded.buckets import FakeS3
 from lab.embedded.eventbridge import EventBridge
 from lab.embedded.faults import FaultSwitch
 from lab.embedded.fidelity import PUBLISHED, Guesses, Times, corrects
@@ -36,6 +37,7 @@ from lab.embedded.making import Site
 from lab.embedded.metrics import Metric, Metrics
 from lab.embedded.server import Server
 from lab.embedded.stack import Stack
+from lab.embedded.systems_manager import FakeSystemsManager
 from lab.embedded.tag_conditions import authorize
 from lab.embedded.translate import translate
 from lab.embedded.wire import Reply, Request, WireError, access_key_id
@@ -96,6 +98,7 @@ class EmbeddedAws:
         self.journal = Journal(work_dir / "journal.jsonl")
         self.faults = FaultSwitch()
         self.guesses = Guesses()
+        self.s3, self.ssm = FakeS3(self.account_id), FakeSystemsManager()
         self.times, self._associations = times, itertools.count()
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.later = Later()
@@ -305,7 +308,7 @@ class EmbeddedAws:
             )
 
     def _dispatch(self, request: Request) -> Reply:
-        if request.region != self.region:
+        if request.region != self.region and request.service != "iam":
             raise WireError("InvalidRegion", f"only {self.region} is here, not {request.region}")
         if request.principal in self.sessions:
             other_readings.refuse_a_node(self.guesses, request)
@@ -314,8 +317,9 @@ class EmbeddedAws:
                 callback(request.body)
             signer = other_readings.signer(self.guesses, self.arn_of(request.principal))
             return function_url.answer(self.functions, request, self.account_id, signer)
-        if request.service == "lambda":
-            return self.functions.api(request)
+        fakes = {"lambda": self.functions.api, "s3": self.s3.api, "ssm": self.ssm.api}
+        if request.service in fakes:
+            return fakes[request.service](request)
         if request.service == "cloudformation":
             return cloudformation.answer(self.stack, request)
         if request.service == "events" and (reply := self.events.api(request)):

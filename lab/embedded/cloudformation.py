@@ -45,6 +45,8 @@ def _stacks(stack: Stack) -> str:
     )
     facts = {"StackName": stack.name, "StackId": stack.id, "CreationTime": _MADE_AT}
     told = _fields({**facts, "StackStatus": "CREATE_COMPLETE"})
+    given = ({"ParameterKey": k, "ParameterValue": str(v)} for k, v in stack.parameters.items())
+    told += f"<Parameters>{_members(given)}</Parameters>"
     return f"<Stacks><member>{told}<Outputs>{outputs}</Outputs></member></Stacks>"
 
 

@@ -117,6 +117,12 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_args: object) -> None:
         """Stay silent: the journal is the log."""
 
+    def handle_expect_100(self) -> bool:
+        """S3's clients wait for this before they send a body."""
+        super().handle_expect_100()
+        self.wfile.flush()
+        return True
+
     def _answer(self) -> None:
         arrived, wall = time.monotonic(), time.time()
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))

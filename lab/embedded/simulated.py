@@ -28,6 +28,7 @@ SERVICES = {
     "dynamodb": "dynamodb",
     "ec2": "ec2",
     "events": "events",
+    "iam": "iam",
     "logs": "logs",
     "secretsmanager": "secretsmanager",
     "sns": "sns",

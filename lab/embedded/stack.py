@@ -41,7 +41,7 @@ class Stack:
     def __init__(self, translation: Translation, site: Site, former: Stack | None = None) -> None:
         self.resources: dict[str, Made] = {}
         self.outputs: dict[str, str] = {}
-        self._translation = translation
+        self._translation, self.parameters = translation, translation.parameters
         self._template = translation.template
         self._site = site
         self._former: Mapping[str, Made] = former.resources if former else {}

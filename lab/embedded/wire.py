@@ -27,6 +27,12 @@ _LAMBDA_ROUTES = (
     ("GET", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/configuration/?$"),
      "GetFunctionConfiguration"),
 )  # fmt: skip
+_S3_ROUTES = {
+    "PUT Bucket?": "CreateBucket",
+    "PUT Bucket?lifecycle": "PutBucketLifecycleConfiguration",
+    "PUT Object": "PutObject",
+    "GET Object": "GetObject",
+}
 _PRINCIPAL = re.compile(r"^[A-Za-z0-9_-]+$")
 
 
@@ -48,7 +54,7 @@ class Request:
     service: str
     operation: str
     protocol: str
-    """ec2, query, json, rest-json or cbor."""
+    """ec2, query, json, rest-json, rest-xml or cbor."""
     method: str
     path: str
     headers: Mapping[str, str]
@@ -86,7 +92,7 @@ def parse_request(method: str, path: str, headers: Mapping[str, str], body: byte
     Raises:
         WireError: Unsigned, signed with a key that is not ours, or a protocol we do not know.
     """
-    scope = _CREDENTIAL.search(headers.get("authorization", ""))
+    scope = _CREDENTIAL.search(headers.get("authorization") or unquote(path))  # or a signed link
     if not scope or not scope[1].startswith(KEY_PREFIX):
         raise WireError(
             "UnrecognizedClientException",
@@ -126,14 +132,17 @@ def _operation(
         return "json", target.rpartition(".")[2], ""
     if headers.get("smithy-protocol") == "rpc-v2-cbor":
         return "cbor", path.rpartition("/")[2], ""
+    if service == "s3":
+        place, _, query = path.partition("?")
+        what = "Object" if "/" in place.strip("/") else f"Bucket?{query}"
+        return "rest-xml", _S3_ROUTES.get(f"{method} {what}", f"{method} {path}"), ""
     if service == "lambda":
         for verb, pattern, operation in _LAMBDA_ROUTES:
             found = pattern.match(path.partition("?")[0])
             if found and verb == method:
                 return "rest-json", operation, unquote(found["name"])
-        if path.partition("?")[0] == "/":
-            return "rest-json", "InvokeFunctionUrl", ""
-        return "rest-json", f"{method} {path}", ""
+        is_url = path.partition("?")[0] == "/"
+        return "rest-json", "InvokeFunctionUrl" if is_url else f"{method} {path}", ""
     asked = parse_qs(body.decode("utf-8", "replace"))
     if "Action" in asked:
         protocol = "ec2" if service == "ec2" else "query"
@@ -159,6 +168,9 @@ def error_reply(protocol: str, code: str, message: str, status: int) -> Reply:
             f"</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
         )
         return Reply(status, {"Content-Type": "text/xml"}, body.encode())
+    if protocol == "rest-xml":
+        body = f"<Error><Code>{code_xml}</Code><Message>{text_xml}</Message></Error>"
+        return Reply(status, {"Content-Type": "application/xml"}, body.encode())
     if protocol == "cbor":
         pairs = (("__type", code), ("message", message))
         cbor = b"\xa2" + b"".join(_cbor_text(text) for pair in pairs for text in pair)

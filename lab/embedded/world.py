@@ -5,6 +5,7 @@ It also keeps each node's metadata file true, from which `lab.embedded.imds` ans
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import itertools
 import json
@@ -276,6 +277,30 @@ class World:
             self._ec2.delete_tags(Resources=ids, Tags=[{"Key": name}])
         else:
             self._ec2.create_tags(Resources=ids, Tags=[{"Key": name, "Value": value}])
+
+    def strip(self, role: str = NODE_ROLE) -> None:
+        """Makes it a cluster that has not joined: no tag of ours, and a role without our policy."""
+        iam, policy = self._aws.client("iam", "lab"), self._aws.outputs["NodePolicyArn"]
+        # IAM judges nothing here, so what the documents say does not matter.
+        allows = {"Effect": "Allow", "Action": "events:PutEvents", "Resource": "*"}
+        document = json.dumps({"Version": "2012-10-17", "Statement": [allows]})
+        with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
+            iam.create_policy(PolicyName=policy.rpartition("/")[2], PolicyDocument=document)
+        profile = f"profile-of-{role}"
+        with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
+            iam.create_role(RoleName=role, AssumeRolePolicyDocument="{}")
+            iam.create_instance_profile(InstanceProfileName=profile)
+            iam.add_role_to_instance_profile(InstanceProfileName=profile, RoleName=role)
+        ids = [address.allocation_id for address in self.addresses.values()]
+        ids += {table for overlay in self.overlays.values() for table in overlay.tables}
+        for node in self.nodes.values():
+            ids += [node.instance_id, node.interface_id]
+            self._ec2.associate_iam_instance_profile(
+                InstanceId=node.instance_id, IamInstanceProfile={"Name": profile}
+            )
+        found = self._ec2.describe_tags(Filters=[{"Name": "resource-id", "Values": ids}])["Tags"]
+        keys = {tag["Key"] for tag in found if tag["Key"].startswith("eip-arbiter:")}
+        self._ec2.delete_tags(Resources=ids, Tags=[{"Key": key} for key in keys])
 
     def associate(self, node: str, resource: str = "eip") -> str:
         """Put an address on a node, as the operator did before there was an arbiter.

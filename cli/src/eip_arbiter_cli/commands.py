@@ -13,6 +13,8 @@ from rich.live import Live
 from eip_arbiter_cli import __version__, tables
 from eip_arbiter_cli import options as takes
 from eip_arbiter_cli.exits import MEANINGS, CommandError, Exit
+from eip_arbiter_cli.joining import join
+from eip_arbiter_cli.leaving import leave
 from eip_arbiter_cli.moving import cancel, failover, move, switchover
 from eip_arbiter_cli.options import NO_CLUSTER, Context, common, complete_cluster
 from eip_arbiter_cli.remote import who
@@ -213,6 +215,10 @@ def break_glass(context: Context, /, target: str, **asked: Any) -> None:
         left = shlex.split(answer["afterwards"])[-1]
         context.tell(f"3. Later, to allow the service on {left} again:")
         click.echo(answer["afterwards"])
+
+
+cli.add_command(join)
+cli.add_command(leave)
 
 
 @cli.command()

@@ -9,7 +9,7 @@ import os
 import socket
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -89,6 +89,8 @@ class ControlPlane:
     region: str = ""
     profile: str = ""
     found_name: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    """Like `found_name`, known once `outputs` was read."""
 
     @cached_property
     def _session(self) -> boto3.Session:
@@ -96,11 +98,13 @@ class ControlPlane:
         region = self.region or os.environ.get("AWS_REGION")
         return boto3.Session(region_name=region, profile_name=self.profile or None)
 
-    def _client(self, service: str) -> Any:
+    def client(self, service: str, **more: Any) -> Any:
+        """A client whose calls end in time; `more` is for botocore's Config."""
         config = Config(
             connect_timeout=5,
             read_timeout=_ANSWER_SECONDS,
             retries={"mode": "standard", "total_max_attempts": 2},
+            **more,
         )
         return self._session.client(service, config=config)  # type: ignore[call-overload]
 
@@ -112,15 +116,17 @@ class ControlPlane:
             CommandError: there is no such stack, or it is not said which one.
         """
         name = self.stack or DEFAULT_STACK
-        client = _told(lambda: self._client("cloudformation"))
+        client = told(lambda: self.client("cloudformation"))
         try:
-            found = _told(lambda: client.describe_stacks(StackName=name)["Stacks"])
+            found = told(lambda: client.describe_stacks(StackName=name)["Stacks"])
         except NoStackError as error:
             if self.stack:
                 where = client.meta.region_name
                 raise CommandError(f"there is no stack {name} in {where}", Exit.USAGE) from error
             found = self._search(client)
         outputs, self.found_name = _outputs_of(found[0]), str(found[0]["StackName"])
+        given = found[0].get("Parameters", [])
+        self.parameters = {each["ParameterKey"]: each["ParameterValue"] for each in given}
         if "OperateFunction" not in outputs:
             raise CommandError(
                 f"stack {name} has no output OperateFunction: it is not EIP Arbiter's, or still "
@@ -134,12 +140,17 @@ class ControlPlane:
         """The stack, its region and its account, for a question."""
         policy = self.outputs.get("OperatorPolicyArn", "").split(":")
         account = f", account {policy[4]}" if len(policy) > 4 else ""  # noqa: PLR2004 - an ARN's part
-        return f"{self.found_name} in {self._client('lambda').meta.region_name}{account}"
+        return f"{self.found_name} in {self.region_name}{account}"
+
+    @property
+    def region_name(self) -> str:
+        """The region that is asked, wherever it was chosen."""
+        return str(self._session.region_name)
 
     def _search(self, client: Any) -> list[Any]:
         """The only stack that looks like ours, whatever its name."""
         pages = client.get_paginator("describe_stacks").paginate()
-        stacks = _told(lambda: [stack for page in pages for stack in page["Stacks"]])
+        stacks = told(lambda: [stack for page in pages for stack in page["Stacks"]])
         ours = [s for s in stacks if {"OperateFunction", "NodePolicyArn"} <= set(_outputs_of(s))]
         if len(ours) == 1:
             return ours
@@ -189,9 +200,9 @@ class ControlPlane:
 
     def _invoke(self, verb: str, payload: Mapping[str, Any]) -> dict[str, Any]:
         function = self.outputs["OperateFunction"]
-        client = self._client("lambda")
+        client = self.client("lambda")
         lost = Exit.UNREACHABLE if verb in READS else Exit.UNKNOWN
-        response = _told(
+        response = told(
             lambda: client.invoke(FunctionName=function, Payload=json.dumps(payload).encode()),
             without_answer=lost,
         )
@@ -217,7 +228,7 @@ def _outputs_of(stack: Mapping[str, Any]) -> dict[str, str]:
     return {o["OutputKey"]: o["OutputValue"] for o in stack.get("Outputs", [])}
 
 
-def _told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
+def told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
     """The call's result, or the sentence for what went wrong.
 
     `without_answer` is the status where the call was sent and no answer came.
@@ -225,11 +236,11 @@ def _told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
     try:
         return call()
     except (NoCredentialsError, PartialCredentialsError, SSOError, TokenRetrievalError) as error:
-        told = f"no AWS credentials ({error}): set AWS_PROFILE or --profile, or `aws sso login`"
-        raise CommandError(told, Exit.UNREACHABLE) from error
+        said = f"no AWS credentials ({error}): set AWS_PROFILE or --profile, or `aws sso login`"
+        raise CommandError(said, Exit.UNREACHABLE) from error
     except NoRegionError as error:
-        told = "no region: set AWS_REGION or --region"
-        raise CommandError(told, Exit.USAGE) from error
+        said = "no region: set AWS_REGION or --region"
+        raise CommandError(said, Exit.USAGE) from error
     except ProfileNotFound as error:
         raise CommandError(f"{error}", Exit.USAGE) from error
     except ClientError as error:
@@ -249,6 +260,6 @@ def _of_aws(error: ClientError) -> CommandError:
         needs = "you need the managed policy of the stack's output OperatorPolicyArn"
         return CommandError(f"not permitted: {said}; {needs}", Exit.UNREACHABLE)
     if code.startswith(("Expired", "InvalidClientTokenId", "UnrecognizedClientException")):
-        told = f"AWS does not take your credentials ({code}): log in again, or change --profile"
-        return CommandError(told, Exit.UNREACHABLE)
+        said = f"AWS does not take your credentials ({code}): log in again, or change --profile"
+        return CommandError(said, Exit.UNREACHABLE)
     return CommandError(f"AWS refused the call ({code}): {said}", Exit.UNREACHABLE)

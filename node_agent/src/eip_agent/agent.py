@@ -27,6 +27,7 @@ from eip_agent.observe.corosync import CommandLinks, LibraryLinks
 from eip_agent.observe.health import Health
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.observe.outlook import Outlook
+from eip_agent.observe.probes import has_left
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
@@ -156,7 +157,7 @@ class Agent:
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""
-        self._reporter.shut_down()
+        self._reporter.shut_down(left=has_left(self._settings, self._board.glance()))
         if self._exporter:
             self._exporter.stop()
 

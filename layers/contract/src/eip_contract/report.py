@@ -127,6 +127,7 @@ class NodeReport:
     `awaiting` names the resources that this node runs or starts without knowing that the address
     was granted to it. `public_ips` is None when the metadata service did not answer. `peers` are
     the instances that have shared a Corosync membership with this node since its agent started.
+    `left`: the agent stops, and has just seen that Pacemaker has no resource of ours.
     """
 
     cluster_id: str
@@ -147,6 +148,7 @@ class NodeReport:
     order: OrderProgress | None = None
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
+    left: bool = False
 
     @property
     def raises_alarm(self) -> bool:
@@ -178,6 +180,7 @@ class NodeReport:
             "order": None if self.order is None else dataclasses.asdict(self.order),
             **({"peers": list(self.peers)} if self.peers else {}),
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
+            **({"left": True} if self.left else {}),
         }
 
 
@@ -218,6 +221,7 @@ def parse_report(detail: Any) -> NodeReport:
         order=_order(p, detail.get("order")),
         peers=p.texts("peers", detail.get("peers", []), INSTANCE_ID, MAX_NODES),
         corosync_cluster="" if corosync is None else p.text("corosync_cluster", corosync, NAME),
+        left=p.flag("left", detail.get("left", False)),
     )
     for resource in report.awaiting:
         if resource not in report.resources:

@@ -90,6 +90,14 @@ def is_ours(crm_mon: str, name: str) -> bool:
     return any(copy.get("resource_agent", "").endswith(_OURS) for copy in copies)
 
 
+def has_left(settings: Settings, s: Sight) -> bool:
+    """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
+    if s.pacemaker_trouble or s.pacemaker.state == "offline":
+        return False
+    shown = ended([*shlex.split(settings.crm_mon), "-1", "--inactive", "--output-as=xml"], 2.0)
+    return shown.status == 0 and "<node " in shown.output and _OURS not in shown.output
+
+
 def unprobed(history: str, crm_mon: str, names: Collection[str]) -> list[str]:
     """Those of the resources of which a part has no result of an operation.
 

@@ -105,13 +105,13 @@ class Reporter:
         if self.last is not None:
             self._publisher.wait_sent(self.last.seq, seconds)
 
-    def shut_down(self) -> None:
+    def shut_down(self, *, left: bool = False) -> None:
         """Sends a last report; nothing is released, as Pacemaker has not stopped anything."""
         with self._board.changed:
             calm_ms = int(self._settings.calm_seconds * 1000)
             report = self._draft(self._board.sight())
             last = dataclasses.replace(report, cause="shutdown", next_report_within_ms=calm_ms)
-            self._send(last, urgent=False)
+            self._send(dataclasses.replace(last, left=left), urgent=False)
         self._publisher.wait_sent(report.seq, 1.0)
 
     def _due_at(self) -> float:

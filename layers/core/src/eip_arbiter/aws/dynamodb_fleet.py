@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -10,8 +11,8 @@ from eip_contract import state_item as key
 
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory, to_seen
-from eip_arbiter.aws.state_table import answered, plain
-from eip_arbiter.decision.snapshot import HistoryEntry
+from eip_arbiter.aws.state_table import Written, answered, plain
+from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
 from eip_arbiter.fleet.clusters import NO_STATE, Read
 from eip_arbiter.ports import StoreUnansweredError
 
@@ -53,6 +54,23 @@ class DynamoDbFleet(DynamoDbMemory):
         for cluster_id in cluster_ids:
             pk = key.cluster_partition_key(cluster_id)
             yield Read(cluster_id, why=why) if pk in unread else _read(cluster_id, items[pk])
+
+    def clear(self, snapshot: Snapshot) -> bool:
+        """The item stays, so that its version goes on; its new id lets the terms begin again."""
+        parts = (key.MEMBERS, key.REPORTS, key.ADDRESSES, shape.ALARMS, shape.EVIDENCE)
+        rest = (key.PAUSED_UNTIL, shape.PAUSED_BY, shape.PAUSE_REPLACED, shape.WHO)
+        if silences := self.seen(snapshot.cluster_id).silences:
+            self.silence(snapshot.cluster_id, dict.fromkeys(silences, 0))
+        emptied, new = ", ".join(f"{part} = :none" for part in parts), secrets.token_hex(4)
+        done = self._update(
+            snapshot.cluster_id,
+            f"SET {emptied}, #id = :id, #v = #v + :one REMOVE {', '.join(rest)}",
+            "#v = :v",
+            {"#id": key.TABLE_ID, "#v": key.VERSION},
+            {":none": {}, ":id": new, ":one": 1, ":v": snapshot.version},
+            is_done=lambda item: item[key.TABLE_ID] == new,
+        )
+        return isinstance(done, Written)
 
     def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """One Query; its cost grows with `limit` alone."""

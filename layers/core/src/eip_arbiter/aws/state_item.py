@@ -77,6 +77,7 @@ _REPORT = Codec(
     awaiting="a",
     failing="f",
     public_ips="ips",
+    left="lf",
     order=Key("o", lambda raw: OrderProgress(*raw), _from_progress),
 )
 _ORDER = Codec(

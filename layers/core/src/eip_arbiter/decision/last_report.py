@@ -32,6 +32,7 @@ class LastReport:
     public_ips: tuple[str, ...] | None = None
     order: OrderProgress | None = None
     late_ms: int = 0
+    left: bool = False
 
     @property
     def said_at_ms(self) -> int:
@@ -58,4 +59,5 @@ class LastReport:
             public_ips=report.public_ips,
             order=report.order,
             late_ms=late_ms,
+            left=report.left,
         )

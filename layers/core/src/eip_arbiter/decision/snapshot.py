@@ -277,6 +277,11 @@ class Snapshot:
     membership: Membership = field(default_factory=Membership)
 
     @property
+    def is_blank(self) -> bool:
+        """Whether it is no cluster: one that has left, or whose first node is being registered."""
+        return not (self.nodes or self.addresses)
+
+    @property
     def own(self) -> Mapping[str, Node]:
         """The nodes without strangers, whose reports decide nothing."""
         known = self.membership

@@ -73,6 +73,8 @@ class Cluster:
         """The fact that matters most."""
         if self.problems:
             return self.problems[0].text
+        if self.snapshot and self.snapshot.is_blank:
+            return f"{self.cluster_id} has left the arbiter."
         holders = sorted({each.case.name(each.case.address.holder) for each in self.addresses})
         serve = f"{listed(holders)} serve{'' if holders[1:] else 's'}" if holders else ""
         well = f"is ok: {serve} it, and a failover would work" if serve else "has no address"
@@ -136,6 +138,9 @@ class Judge:
         """Every cluster; raises `StoreUnansweredError` if not even their names can be read."""
         began_ms, cluster_ids, found = self.clock(), sorted(reader.clusters()), list[Cluster]()
         for read in reader.read(cluster_ids):
+            if read.snapshot and read.snapshot.is_blank:
+                cluster_ids = [each for each in cluster_ids if each != read.cluster_id]
+                continue
             found.append(self.of(read))
             if self.clock() - began_ms > READING_MS:
                 break

@@ -1,4 +1,4 @@
-"""The operator's verbs that move nothing: they look, or silence a problem.
+"""The operator's verbs that move nothing: they look, silence a problem, or forget a cluster.
 
 Each answers in words, and in fields that say the same. `events/invoke/` has a sample of each.
 """
@@ -25,6 +25,7 @@ from eip_arbiter.fleet.times import clock
 from eip_arbiter.looks import Preflight
 from eip_arbiter.operate import checkup, listing
 from eip_arbiter.operate.by_hand import break_glass
+from eip_arbiter.operate.leaving import Clearing, leave
 from eip_arbiter.operate.pausing import ends_at_ms
 from eip_arbiter.operate.requests import RefusedError, Request, known_cluster, known_node
 from eip_arbiter.ports import StoreUnansweredError
@@ -34,7 +35,7 @@ LONGEST_SILENCE_DAYS = 90
 USUAL_LINES, MOST_LINES = 20, 100
 
 
-class Silences(FleetReader, Protocol):
+class Silences(FleetReader, Clearing, Protocol):
     """Where operators note which problems nobody is to be told of."""
 
     def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
@@ -61,6 +62,7 @@ class Inspection:
             "plan": self.plan,
             "doctor": self.doctor,
             "silence": self.silence,
+            "leave": lambda payload: leave(self.arbiter, self.reader, payload),
             "break-glass": lambda payload: break_glass(self.arbiter, self.region, payload),
         }
 

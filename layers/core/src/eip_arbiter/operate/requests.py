@@ -64,6 +64,14 @@ class Request:
         """A name; `says` what of."""
         return self._text(name, NAME, f"it names {says}", A_NAME, default)
 
+    def names(self, name: str) -> list[str]:
+        """A list of names, empty where it is left out."""
+        value = self.payload[name] if self.has(name) else []
+        if isinstance(value, list) and all(isinstance(each, str) for each in value):
+            return value
+        self._is_wrong(name, "it is a list of names")
+        return []
+
     def resource(self) -> str:
         """Pacemaker's resource whose address is meant, "" where it is left out."""
         return self.name("resource", "Pacemaker's resource", "")
@@ -143,7 +151,7 @@ def known_cluster(store: Store, fields: Request) -> Snapshot:
         snapshot = store.read(cluster)
     except StoreUnansweredError as error:
         raise RefusedError(f"nothing was done, the state cannot be read: {error}") from error
-    if snapshot is None:
+    if snapshot is None or (snapshot.is_blank and fields.verb != "history"):
         raise RefusedError(f"no cluster {cluster!r} is known: none of its nodes has reported")
     return snapshot
 

@@ -96,7 +96,8 @@ def _present(before: Episode | None, problem: Problem, now_ms: int, *, is_asked:
 def _gone(before: Episode, cluster: Cluster, now_ms: int) -> Step:
     episode = replace(before, gone_ms=before.gone_ms or now_ms)
     is_often = episode.times >= OFTEN
-    if not episode.told or (is_often and now_ms - episode.gone_ms < CALM_MS):
+    has_left = cluster.snapshot and cluster.snapshot.is_blank
+    if not episode.told or (is_often and now_ms - episode.gone_ms < CALM_MS and not has_left):
         return episode, None
     problem = episode.problem
     lasted = f"It lasted about {lasting(episode.gone_ms - problem.since_ms)}."

@@ -124,7 +124,10 @@ class _Run:
             snapshot, before = arbiter.store.read(read.cluster_id), memory.seen(read.cluster_id)
         if snapshot is None:
             return []
-        snapshot, seen = self._compare(snapshot, before, is_its_turn=is_its_turn)
+        if snapshot.is_blank:  # Tags that EC2 shows late must not bring back one that has left.
+            seen = Seen(episodes=before.episodes)
+        else:
+            snapshot, seen = self._compare(snapshot, before, is_its_turn=is_its_turn)
         cluster = Judge(arbiter.policy, arbiter.clock, self.watch.options).cluster(snapshot, seen)
         seen = self._tell(cluster, snapshot, seen)
         if seen != before:
