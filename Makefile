@@ -18,6 +18,8 @@ PYTEST := env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --dist loadfile --no-lo
 # Tests that ARGS names, by path or with -k, run whether they are quick or not.
 NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)))
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
+# `sam build` calls `python3 -m pip`, and Debian's own Python has no pip.
+WITH_PIP := PATH="$(CURDIR)/.venv-sam/bin:$$PATH"
 export SAM_CLI_TELEMETRY := 0
 
 .PHONY: help demo lab lab-faults troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
@@ -91,7 +93,7 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 	$(VENV)/bin/ruff format --check $(SOURCES)
 	$(VENV)/bin/ruff check $(SOURCES)
 	$(VENV)/bin/mypy layers/contract/src layers/core/src node_agent/src cli/src lab tests bench spec acceptance release
-	$(VENV)/bin/mypy node_agent/packaging/*.py
+	MYPYPATH=node_agent/packaging $(VENV)/bin/mypy node_agent/packaging/*.py
 	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
 	$(VENV)/bin/mypy functions/arbitrate/handler.py
 	$(VENV)/bin/mypy functions/operate/handler.py
@@ -109,10 +111,9 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 
 check: test lint build test-all ## Run everything that CI runs, the quick tests first
 
-# The vendor layer calls `python3 -m pip`, and Debian's own Python has no pip.
 build: .venv-sam/.ok ## Validate and build the stack with sam, without Docker
 	.venv-sam/bin/sam validate --lint --region eu-central-1
-	PATH="$(CURDIR)/.venv-sam/bin:$$PATH" .venv-sam/bin/sam build
+	$(WITH_PIP) .venv-sam/bin/sam build
 
 deploy: build ## Deploy the stack to your AWS account: ARGS=--guided the first time
 	@.venv-sam/bin/python -m release.deploy deploy $(ARGS)
@@ -121,10 +122,10 @@ remove: .venv-sam/.ok ## Remove the stack from your AWS account; it says what it
 	@.venv-sam/bin/python -m release.deploy remove $(ARGS)
 
 acceptance: $(VENV)/.lab ## Test it in your AWS account; without ARGS="--yes --account ..." it only says what it would do
-	@$(PY) -m acceptance $(ARGS)
+	@$(WITH_PIP) $(PY) -m acceptance $(ARGS)
 
 release: $(VENV)/.dev .venv-sam/.ok ## Build all files of a version from the last commit into dist/release/: SIGN=KEY
-	@$(PY) -m release dist/release $(if $(SIGN),--sign $(SIGN)) $(ARGS)
+	@$(WITH_PIP) $(PY) -m release dist/release $(if $(SIGN),--sign $(SIGN)) $(ARGS)
 
 agent-packages: ## Build the agent's .deb, .rpm, single file and SBOM into dist/: SIGN=KEY, MAINTAINER="Name <address>"
 	@$(PYTHON) node_agent/packaging/build.py dist $(if $(SIGN),--sign $(SIGN)) $(ARGS)

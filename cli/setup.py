@@ -15,7 +15,7 @@ CARRIED = "eip_arbiter_cli/eip-agent.sh"
 
 def carry(folder: Path, version: str) -> None:
     """A release and an sdist bring the file along; a clone makes it, with Python alone."""
-    brought, build = HERE / "src" / CARRIED, HERE.parent / "node_agent/packaging/build.py"
+    brought, build = HERE / "src" / CARRIED, HERE.parent / "node_agent/packaging/layout.py"
     if brought.exists():
         content = brought.read_bytes()
     elif build.exists():

@@ -47,7 +47,7 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 @pytest.fixture(scope="module")
 def older() -> bytes:
     """Version 0.1.0, in which every file differs, and which has two more."""
-    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/build.py"))["single_file"]
+    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))["single_file"]
     now = single_file.__globals__["contents"]()
     files = {name: (content + b"# older\n", mode) for name, (content, mode) in now.items()}
     files.update({name[1:]: (b"", 0o644) for name in GONE})
@@ -274,7 +274,7 @@ def test_without_a_package_of_its_own_it_leaves_an_installed_one_alone(
     machine: Throwaway, built: Built
 ) -> None:
     install(machine, "deb", built)
-    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/build.py"))["single_file"]
+    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))["single_file"]
     assert "make agent-packages" in refused(machine, single_file("1.0.1"), *WORDS)
     assert "newer than 1.0.0~dev5" in refused(machine, single_file("1.0.0.dev5"), *WORDS)
     before = agent(machine)

@@ -27,5 +27,5 @@ def _single_file() -> bytes:
     """A wheel has it (see setup.py); a checkout makes it."""
     if (_HERE / "eip-agent.sh").exists():
         return (_HERE / "eip-agent.sh").read_bytes()
-    build = runpy.run_path(str(_HERE.parents[2] / "node_agent/packaging/build.py"))
+    build = runpy.run_path(str(_HERE.parents[2] / "node_agent/packaging/layout.py"))
     return bytes(build["single_file"](__version__))
