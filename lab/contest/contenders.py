@@ -108,7 +108,12 @@ class _ByAwsCli(Contender):
     """One whose agent calls AWS's command line on the node."""
 
     def create(self, place: Place, *more: str) -> None:
-        """Gives the nodes an AWS CLI that finds the embedded AWS and each node's own key, first.
+        """With what it needs on the nodes."""
+        self.prepare(place)
+        super().create(place, *more)
+
+    def prepare(self, place: Place) -> dict[str, str]:
+        """Gives the nodes an AWS CLI that finds the embedded AWS; returns the agent's parameters.
 
         Debian's (2.9) does not read AWS_ENDPOINT_URL, so a wrapper gives it as an option; and
         `--profile default`, which these agents always say, needs a configuration file.
@@ -128,7 +133,7 @@ class _ByAwsCli(Contender):
                 f"[default]\nregion = {aws.region}\n"
                 f"aws_access_key_id = {key}\naws_secret_access_key = {secret}\n",
             )
-        super().create(place, *more)
+        return self._options(place)
 
 
 class Awseip(_ByAwsCli):

@@ -1,94 +1,150 @@
-"""A cluster that changes over to EIP Arbiter by the commands of docs/migration.md."""
+"""A running cluster that `eip-agent setup` changes, and what is counted meanwhile.
+
+`LUNCH_SECONDS=70` pauses after each step for longer than every timer of the agent and the arbiter.
+"""
 
 from __future__ import annotations
 
-import json
-import re
+import os
 import shlex
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+import time
+from dataclasses import dataclass
 
-from cluster.command import typed
-from docs.pages import Block, blocks
+from docs.pages import blocks
 
 from lab.embedded.journal import Move, Reroute
 from lab.real_site import Place
 
 STATE = "/run/resource-agents/Dummy-app.state"
+LUNCH_SECONDS = float(os.environ.get("LUNCH_SECONDS", "0"))
+_KILLS = """#!/bin/sh
+# Kills `eip-agent setup` in each step that it has not been killed in before.
+tool=${0##*/}
+case "$tool $*" in
+    *--query* | *--get-parameter* | *--version*) exec "/usr/sbin/$tool" "$@" ;;
+esac
+step=$(echo "$tool $*" | cksum)
+if [ -z "$KILLED_IN" ] || grep -qxF "$step" "$KILLED_IN"; then
+    KILLED_IN= exec "/usr/sbin/$tool" "$@"
+fi
+echo "$step" >> "$KILLED_IN"
+kill -KILL "$PPID"
+KILLED_IN= "/usr/sbin/$tool" "$@" >/dev/null 2>&1
+"""
+_FAKE_SYSTEMCTL = """#!/bin/sh
+# A fake: no systemd runs on these nodes.
+[ "$*" != "disable --now eip-agent" ] || { pkill -x eip-agent; set -- disable eip-agent; }
+exec /usr/bin/systemctl "$@"
+"""
 
 
-@dataclass(frozen=True)
+@dataclass
 class Migration:
-    """A cluster that runs another resource agent, and agents beside it that are new there.
-
-    `mark` begins the marks of the page's blocks that are meant for it. `instead`: by how a command
-    begins, what is typed instead of it.
-    """
+    """A cluster with the service `app`, and agents that are new there."""
 
     place: Place
-    active: str
-    standby: str
-    mark: str
-    instead: Mapping[str, str] = field(default_factory=dict)
 
-    def steps(self) -> list[Block]:
-        """The page's blocks for this agent, in order."""
-        return [block for block in blocks("migration.md") if block.mark.startswith(self.mark)]
+    def __post_init__(self) -> None:
+        cluster = self.place.cluster
+        cluster.install("/usr/local/bin/systemctl", _FAKE_SYSTEMCTL, mode=0o755)
+        for tool in ("pcs", "crm", "crm_resource", "crm_attribute", "cibadmin"):
+            cluster.install(f"/usr/local/killing/{tool}", _KILLS, mode=0o755)
+        for name in cluster.nodes:
+            cluster.run(name, ["systemctl", "enable", "eip-agent.service"])
 
-    def carry_out(self, block: Block) -> str:
-        """Runs a block of the page where the page says."""
-        where = block.mark.removeprefix(self.mark)
-        if where == "operator":
-            command, *arguments = shlex.split(block.text)
-            assert command == "eip-arbiter"
-            return json.dumps(typed(self.place.aws, *arguments)[1])
-        node = {"on one node": self.standby, "on the active node": self.active}[where]
-        # Its interface towards AWS has another name here.
-        text = self._typed(block.text).replace("nic=eth0", "nic=aws0")
-        done = self.place.cluster.run(node, ["bash", "-e", "-c", text])
-        return done.stdout + done.stderr
+    @property
+    def nodes(self) -> tuple[str, str]:
+        """The active node and the standby."""
+        cluster = self.place.cluster
+        cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs", 200)
+        (active,) = cluster.started_on("app")
+        return active, "n2" if active == "n1" else "n1"
 
-    def _typed(self, text: str) -> str:
-        """The commands, each on one line; the longest beginning tells what one is replaced by."""
-        lines = re.sub(r"\\\n\s*", "", text).splitlines()
-        known = sorted(self.instead, key=len, reverse=True)
-        return "\n".join(
-            next((self.instead[k] for k in known if f"{line} ".startswith(f"{k} ")), line)
-            for line in lines
+    def type_on(self, node: str, *command: str, **variables: str) -> tuple[int, str]:
+        """The exit status of a command of root's, and all that it printed."""
+        it = self.place.cluster.node(node)
+        done = it.run(command, env=variables, check=False, seconds=300)
+        return done.returncode, done.stdout + done.stderr
+
+    def set_up(self, page: str, mark: str, *more: str, killed: bool = False) -> str:
+        """Types the page's command on the active node; nothing may move or restart.
+
+        `killed`: it is killed in each step, and typed again.
+        """
+        (block,) = [each for each in blocks(page) if each.mark == mark]
+        command = [*shlex.split(block.text, comments=True), "--yes", *more]
+        active, cluster = self.nodes[0], self.place.cluster
+        before = self.moved(), self.service(active)
+        variables = {}
+        if killed:
+            cluster.node(active).install("/var/lib/killed-in", "")
+            path = "/usr/local/killing:/usr/local/bin:/usr/sbin:/usr/bin"
+            variables = {"KILLED_IN": "/var/tmp/killed-in", "PATH": path}
+        said, kills = "", 0
+        while (done := self.type_on(active, *command, **variables))[0] and kills < 30:
+            assert done[0] in (-9, 137), done[1]
+            said, kills = said + done[1], kills + 1
+            time.sleep(LUNCH_SECONDS)
+        assert done[0] == 0, done[1]
+        assert (kills >= 6) == killed
+        cluster.run(active, ["crm_resource", "--wait"])
+        view = cluster.view(active)
+        assert view is not None
+        assert (view.failures, all(each.managed for each in view.resources)) == ((), True)
+        assert (self.moved(), self.service(active)) == before, "0 moves and 0 restarts"
+        print(f"{shlex.join(command)}: killed {kills} times, 0 moves, 0 restarts")  # noqa: T201
+        return said + done[1]
+
+    def leave(self, mark: str, *more: str, killed: bool = False) -> None:
+        """All of docs/leave.md that is typed on nodes. The agents stay off after a boot."""
+        standby = self.nodes[1]
+        assert self.type_on(standby, "eip-agent", "setup", "--leave", "--yes")[0] == 75
+        self.set_up("leave.md", mark, *more, killed=killed)
+        status, said = self.type_on(standby, "eip-agent", "setup", "--leave", "--yes")
+        assert status == 0, said
+        cluster = self.place.cluster
+        cluster.wait_until(
+            lambda: not any(cluster.node(n).pids("eip-agent") for n in cluster.nodes), "no agents"
         )
+        assert "eip-a" not in cluster.run(standby, ["cibadmin", "-Q", "-o", "configuration"]).stdout
+        del self.place.at_boot[1:]
 
     def moved(self) -> list[Move | Reroute]:
         """What has left its interface so far. A call that was repeated moves nothing."""
         journal = self.place.aws.journal
         entries: list[Move | Reroute] = [*journal.moves(), *journal.reroutes()]
-        return [entry for entry in entries if entry.from_interface != entry.to_interface]
+        return [e for e in entries if e.from_interface not in ("", e.to_interface)]
 
-    def operate(self, verb: str) -> dict[str, object]:
-        """An operator's request about the cluster."""
-        answer = self.place.aws.invoke("Operate", {"verb": verb, "cluster": "web"}).result
-        assert isinstance(answer, dict)
-        return answer
-
-    def service(self) -> tuple[int, int]:
+    def service(self, node: str) -> tuple[int, int]:
         """Tells one run of the service from another one."""
-        status = self.place.cluster.node(self.active).path(STATE).stat()
+        status = self.place.cluster.node(node).path(STATE).stat()
         return status.st_ino, status.st_mtime_ns
 
-    def within(self, look: Callable[[], bool], what: str) -> None:
-        """Waits for what comes in time."""
-        self.place.cluster.wait_until(look, what, 60)
+    def await_well(self) -> None:
+        """Waits until both doctors say that a failover would work."""
+        aws, cluster = self.place.aws, self.place.cluster
 
-    def knows_its_holder(self) -> bool:
-        """Whether the arbiter has both nodes' reports, and gave the address to the active one."""
-        status = self.operate("status")
-        return status.get("addresses") not in (None, []) and (
-            f'"holder": "{self.active}"' in json.dumps(status)
-            and len(json.dumps(status).split('"report_age_ms"')) == 3
-        )
+        def is_well() -> bool:
+            answer = aws.invoke("Operate", {"verb": "doctor", "cluster": "web"}).result
+            statuses = (self.type_on(node, "eip-agent", "doctor")[0] for node in cluster.nodes)
+            return isinstance(answer, dict) and answer["outcome"] == "ok" and not any(statuses)
 
-    def runs_there(self) -> bool:
-        """Whether Pacemaker sees the service run where it ran."""
-        view = self.place.cluster.view(self.active)
-        return view is not None and any(
-            r.id == "app" and self.active in r.running_on for r in view.resources
+        cluster.wait_until(is_well, "both doctors are content", 90)
+
+    def fails_over(self, how: str, *resources: str) -> set[str]:
+        """Stops or powers off the active node, and brings it back; gives who called EC2."""
+        (active, standby), cluster, world = self.nodes, self.place.cluster, self.place.world
+        since = time.monotonic()
+        (cluster.stop if how == "stop" else cluster.power_off)(active)
+        cluster.wait_until(lambda: cluster.started_on("app") == (standby,), "it fails over", 200)
+        for name in resources:
+            leads = world.leads_to(name).values() if name in world.overlays else [world.holder()]
+            assert set(leads) == {standby}
+        (cluster.start if how == "stop" else cluster.power_on)(active)
+        cluster.wait_until(
+            lambda: (view := cluster.view(standby)) is not None and active in view.online,
+            "back",
+            90,
         )
+        cluster.run(standby, ["crm_resource", "--wait"])
+        return {move.principal for name in resources for move in world.moves(name, since)}

@@ -1,4 +1,4 @@
-"""The command line: `run` is the service, `status`, `doctor` and `break-glass` are for people.
+"""The command line: `run` is the service, the other commands are for people.
 
 Signals and systemd's notifications live here.
 """
@@ -37,28 +37,74 @@ Result = TypeVar("Result")
 def main() -> int:
     """Runs the command line and returns its exit status."""
     parser = argparse.ArgumentParser(prog="eip-agent", description=__doc__.splitlines()[0])
-    parser.add_argument("command", choices=["run", "status", "doctor", "break-glass"])
+    parser.add_argument("command", choices=["run", "setup", "status", "doctor", "break-glass"])
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     parser.add_argument("--config", default=DEFAULT_PATH, help=f"default: {DEFAULT_PATH}")
-    parser.add_argument("--json", action="store_true", help="all but run: as JSON")
+    parser.add_argument("--json", action="store_true", help="status, doctor, break-glass: as JSON")
     parser.add_argument(
         "--moved", action="store_true", help="break-glass: says that EC2 has moved the routes"
     )
+    setup = parser.add_argument_group("setup")
+    setup.add_argument("--yes", action="store_true", help="runs the commands without a question")
+    setup.add_argument(
+        "--with", dest="service", help="the resource that needs the address, or none"
+    )
+    olds = ["awseip", "aws-vpc-move-ip", "nothing", ""]
+    setup.add_argument(
+        "--leave",
+        nargs="?",
+        const="",
+        choices=olds,
+        metavar="TO",
+        help=f"one of {', '.join(olds[:3])}; default: what it replaced",
+    )
+    setup.add_argument(
+        "--option",
+        action="append",
+        default=[],
+        type=_pair,
+        metavar="NAME=VALUE",
+        help="of IPaddr2, or with --leave of the other agent",
+    )
+    setup.add_argument("--shell", choices=["pcs", "crm"], help="default: pcs if it is installed")
     arguments = parser.parse_args()
     if arguments.command != "run":
         # The cluster's commands are in root's own PATH only, on some distributions.
         os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
     if arguments.command == "doctor":
-        from eip_agent.doctor.command import doctor  # noqa: PLC0415 - the service needs none of it
-
-        return doctor(arguments.config, _environment_credentials(), as_json=arguments.json)
+        return _doctor(arguments)
     try:
         settings = load_settings(arguments.config, os.environ)
     except SettingsError as error:
         lines = f"eip-agent: {error}".splitlines()
         sys.stderr.write("".join(f"{prefix(LOG_ERR)}{line}\n" for line in lines))
         return EX_CONFIG
+    if arguments.command == "setup":
+        return _setup(settings, arguments)
     return run(settings) if arguments.command == "run" else _show(settings, arguments)
+
+
+def _pair(text: str) -> tuple[str, str]:
+    name, equals, value = text.partition("=")
+    if not (name.isidentifier() and equals):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
+    return name, value
+
+
+def _doctor(arguments: argparse.Namespace) -> int:
+    from eip_agent.doctor.command import doctor  # noqa: PLC0415 - the service needs none of it
+
+    return doctor(arguments.config, _environment_credentials(), as_json=arguments.json)
+
+
+def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
+    """The doctor has the last word, but the exit status says whether the change was made."""
+    from eip_agent.setup.command import setup  # noqa: PLC0415 - the service needs none of it
+
+    status = setup(settings, arguments)
+    if status == 0 and arguments.leave is None:
+        _doctor(arguments)
+    return status
 
 
 def _show(settings: Settings, arguments: argparse.Namespace) -> int:

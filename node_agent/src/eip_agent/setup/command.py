@@ -1,0 +1,326 @@
+"""Looks, shows the commands, asks, and runs them.
+
+Everything changes in maintenance mode, which ends only when Pacemaker's own scheduler says that it
+would stop nothing. A node attribute says that this maintenance is ours, and where the service runs.
+"""
+
+from __future__ import annotations
+
+import argparse
+import copy
+import fcntl
+import os
+import re
+import shlex
+import shutil
+import sys
+import tempfile
+import time
+import xml.etree.ElementTree as ET
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Callable
+
+from eip_agent.answer import client
+from eip_agent.answer.shown import printable
+from eip_agent.calls.commands import NoAnswerError, ask, ended
+from eip_agent.doctor.resources import TRUE
+from eip_agent.observe.cib import Cib, parsed
+from eip_agent.observe.pacemaker import parse_crm_mon
+from eip_agent.observe.roles import base_name, placed_on
+from eip_agent.settings import Settings
+from eip_agent.setup.plan import AWSEIP, MOVE_IP, NONE, Plan, RefusedError, local_of, parameters
+from eip_agent.setup.shells import Command, spelled
+
+FAILED, NOT_CONFIRMED, NOT_HERE = 1, 2, 75
+_MARK, _LOCK, _OCF = "eip-agent-setup", "/run/eip-agent-setup.lock", "/usr/lib/ocf"
+_WAIT_SECONDS, _STEP_SECONDS = 60.0, 180.0
+_HARMFUL = ("stop", "demote", "migrate_to")
+
+
+class ElsewhereError(RefusedError):
+    """It has to be run on another node."""
+
+
+@dataclass(frozen=True)
+class Steps:
+    """`before` and `after` the scheduler's consent; `successors` must see their address here."""
+
+    before: list[Command]
+    after: list[Command]
+    successors: tuple[tuple[str, Mapping[str, str]], ...] = ()
+
+
+def setup(settings: Settings, arguments: argparse.Namespace) -> int:
+    """The command; gives its exit status."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="eip-agent-setup-") as folder:
+            return Setup(settings, arguments, folder).run()
+    except (RefusedError, NoAnswerError, KeyboardInterrupt) as error:
+        lines = str(error).splitlines() or ["Interrupted. To continue, type the command again."]
+        sys.stderr.write("".join(f"{printable(line)}\n" for line in lines))
+        return NOT_HERE if isinstance(error, ElsewhereError) else FAILED
+
+
+class Setup:
+    """One run, in or out."""
+
+    def __init__(self, settings: Settings, arguments: argparse.Namespace, folder: str) -> None:
+        self._settings, self._arguments, self._folder = settings, arguments, folder
+        self._shell = arguments.shell or ("pcs" if shutil.which("pcs") else "crm")
+        self._leaves = arguments.leave is not None
+
+    def run(self) -> int:
+        """Shows what is left, and does it if that is wanted."""
+        if os.geteuid():
+            raise RefusedError("Only root can change the cluster.\nType: sudo eip-agent setup")
+        # Each command holds it too, as it may outlive a setup that is killed.
+        lock = os.open(_LOCK, os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        _until(lambda: _take(lock))
+        steps = _until(self._steps)
+        if not steps.before + steps.after:
+            _say("Nothing to change.")
+            return 0
+        for kind, given in steps.successors:
+            _prove(kind, given)
+        _say("These commands neither stop nor move what runs:\n")
+        _say("".join(f"    {shlex.join(each)}\n" for each in steps.before + steps.after))
+        if not (self._arguments.yes or (sys.stdin.isatty() and _agrees())):
+            _say("Nothing was changed. To run them without a question, add --yes.")
+            return NOT_CONFIRMED
+        if _until(self._steps) != steps:
+            raise RefusedError("The cluster has changed meanwhile.\nType the command again.")
+        self._carry_out(steps, lock)
+        if self._leaves:
+            _say(
+                "This node no longer needs the arbiter. Type the same on each other node, and then"
+            )
+            _say(f"on your machine: eip-arbiter leave {self._settings.cluster_id}")
+        return 0
+
+    def _carry_out(self, steps: Steps, lock: int) -> None:
+        numbered = list(enumerate(steps.before + steps.after, 1))
+        try:
+            for number, command in numbered:
+                if steps.before and number == len(steps.before) + 1:
+                    _say("Waiting until Pacemaker has found everything where it runs")
+                    _until(self._at_rest)
+                _say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
+                done = ended(command, _STEP_SECONDS, pass_fds=[lock])
+                if done.status != 0:
+                    raise RefusedError(done.trouble(done.said))  # noqa: TRY301 - as the wait's
+        except (RefusedError, NoAnswerError) as error:
+            if not _is_in_maintenance(self._cib().root):
+                raise
+            back = "" if self._leaves else " To go back: eip-agent setup --leave"
+            raise RefusedError(
+                f"{error}\nThe service runs on, but nothing fails over: Pacemaker is in "
+                f"maintenance mode.\nCorrect that and type the command again.{back}"
+            ) from error
+
+    def _cib(self) -> Cib:
+        root = parsed(ask(self._settings.cibadmin, "--query").output, "cibadmin")
+        return Cib(self._settings, self._folder, "cib", root)
+
+    def _steps(self) -> Steps:
+        """What is left to do.
+
+        Raises:
+            NoAnswerError: for what may be right in a moment.
+        """
+        cib, status, names = self._cib(), self._status(), self._settings.resources
+        here = ask(self._settings.crm_node, "--name").output.strip()
+        addresses, options = status.get("addresses", {}), dict(self._arguments.option)
+        plan = Plan(cib.root, names, addresses, self._shell, _default_nic(), options)
+        marks = _marks(cib.root)
+        goes_on = bool(marks) and _is_in_maintenance(cib.root)
+        service = next(iter(marks.values()), "")
+        if self._leaves:
+            changes, last = list(plan.leaving(self._arguments.leave)), self._farewell(status)
+            service, is_needed = NONE, "ours" in map(plan.kind, names)
+        else:
+            self._require_agents(cib, here, addresses)
+            is_needed = any(plan.kind(name) in ("", AWSEIP, MOVE_IP) for name in names)
+            if is_needed or goes_on:
+                is_new = not all(map(plan.kind, names))
+                service = self._arguments.service or service or (plan.service() if is_new else NONE)
+            changes, last = list(plan.coming(service if is_needed or goes_on else "")), []
+        unmark = [_attribute(node, "--delete") for node in marks]
+        if not (is_needed or goes_on):
+            return Steps([], changes + unmark + last)
+        if not goes_on and _is_in_maintenance(cib.root):
+            end = shlex.join(spelled(self._shell, "maintenance", "false"))
+            raise RefusedError(f"Somebody has put the cluster in maintenance mode.\nType: {end}")
+        self._require_here(cib, here, set(marks) if goes_on else set(), service, status)
+        if not goes_on:
+            self._at_rest()
+        begin = [_attribute(here, "--update", service), spelled(self._shell, "maintenance", "true")]
+        end_of_it = [spelled(self._shell, "maintenance", "false"), _attribute(here, "--delete")]
+        stale = [command for command in unmark if command != end_of_it[1]]
+        before = [*([] if goes_on else stale + begin), *changes, *self._adopt(plan)]
+        running = [name for name in names if self._leaves and here in placed_on(cib.shown, name)]
+        olds = (plan.successor(name, self._arguments.leave) for name in running)
+        successors = tuple((o.get("type", ""), parameters(o)) for o in olds if o is not None)
+        return Steps(before, end_of_it + last, successors)
+
+    def _adopt(self, plan: Plan) -> list[Command]:
+        """Has the resources find the address running, so that Pacemaker need not start them."""
+        names = list(self._settings.resources)
+        if self._leaves:
+            # What was deleted must be forgotten too: Pacemaker would stop it as an orphan.
+            known = {base_name(each) for each in plan.cib.iter("lrm_resource")}
+            looked = [name for name in [*names, *map(local_of, names)] if name in known]
+            started = []
+        else:
+            names = [name for name in names if plan.kind(name) in ("", "ours", AWSEIP, MOVE_IP)]
+            started = looked = [*names, *(local_of(n) for n in names if plan.needs_local(n))]
+        starts = [["crm_resource", "--force-start", "--resource", name] for name in started]
+        return starts + [["crm_resource", "--refresh", "--force", "--resource", n] for n in looked]
+
+    def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
+        """Ends the agent, and takes back what it and the resource agent have left on this node."""
+        systemctl = shlex.split(self._settings.systemctl)
+        is_on = status or ended([*systemctl, "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
+        last = [[*systemctl, "disable", "--now", "eip-agent"]] if is_on else []
+        if self._settings.health_units + self._settings.health_tcp + self._settings.health_http:
+            last.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
+        marks = [f"/run/resource-agents/eip-arbiter-{n}.state" for n in self._settings.resources]
+        return last + [["rm", mark] for mark in marks if os.path.lexists(mark)]
+
+    def _status(self) -> Mapping[str, Any]:
+        """What the agent knows. One may leave without it, and without the stack."""
+        try:
+            with client.answer_to("status", self._settings.socket) as answer:
+                return answer
+        except client.NoAnswerError as error:
+            if self._leaves:
+                return {}
+            raise NoAnswerError(f"{error}.\nType: systemctl enable --now eip-agent") from error
+
+    def _require_agents(self, cib: Cib, here: str, addresses: Mapping[str, Any]) -> None:
+        """Pacemaker bars a node that lacks the resource agent, and a start needs the arbiter."""
+        view = parse_crm_mon(cib.crm_mon, here, ())
+        nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='member']")}
+        if unknown := [name for name in self._settings.resources if name not in addresses]:
+            raise NoAnswerError(
+                f"The arbiter has no address for {', '.join(unknown)}.\nType: eip-agent doctor"
+            )
+        if unheard := sorted(nodes - view.heard):
+            raise NoAnswerError(
+                f"The arbiter does not hear an agent on {', '.join(unheard)}.\n"
+                "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
+            )
+
+    def _require_here(
+        self, cib: Cib, here: str, marked: set[str], service: str, status: Mapping[str, Any]
+    ) -> None:
+        """Only the node that runs the service can adopt its address without a move."""
+        watched = [*self._settings.resources, service]
+        running = {node for name in watched for node in placed_on(cib.shown, name)}
+        holders = (each["holder"] for each in status.get("addresses", {}).values())
+        having = {
+            status["node_names"].get(one, here) for one in holders if one and not self._leaves
+        }
+        nodes = sorted(marked or running or having or {here})
+        if len(nodes) > 1:
+            raise RefusedError(
+                f"The service and its addresses are on several nodes: {', '.join(nodes)}.\n"
+                "Move them to one, and type the command again."
+            )
+        if nodes != [here]:
+            raise ElsewhereError(f"{nodes[0]} is the active node.\nType the command there first.")
+
+    def _at_rest(self) -> None:
+        """Whether Pacemaker, out of maintenance mode, would leave everything where it is.
+
+        Raises:
+            NoAnswerError: it would not, or has not looked yet.
+        """
+        root = copy.deepcopy(Cib.live(self._settings, self._folder).root)
+        for pair in root.iterfind("configuration/crm_config//nvpair[@name='maintenance-mode']"):
+            pair.set("value", "false")
+        graph = next(Cib(self._settings, self._folder, "managed", root).transitions()).graph()
+        for action in graph.iterfind("synapse/action_set/rsc_op"):
+            task, name = action.get("operation", ""), action.get("operation_key", "")
+            name = name.rpartition(f"_{task}_")[0]
+            is_probe = action.get("operation_key", "").endswith("_monitor_0")
+            if (
+                is_probe
+                or task in _HARMFUL
+                or (task == "start" and name in self._settings.resources)
+            ):
+                node = action.get("on_node")
+                raise NoAnswerError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
+
+
+def _until(look: Callable[[], Any]) -> Any:
+    """What `look` gives once it raises no `NoAnswerError` any more, within a minute."""
+    ends, told = time.monotonic() + _WAIT_SECONDS, time.monotonic() + 3
+    while True:
+        try:
+            return look()
+        except NoAnswerError as error:
+            if time.monotonic() > ends:
+                raise
+            if time.monotonic() > told:
+                _say(f"Waiting up to a minute: {printable(str(error).splitlines()[0])}")
+                told = ends
+        time.sleep(1.0)
+
+
+def _take(lock: int) -> None:
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError as error:
+        raise NoAnswerError("Another setup is running on this node.") from error
+
+
+def _prove(kind: str, given: Mapping[str, str]) -> None:
+    """An agent that cannot ask EC2 any more would find the address stopped."""
+    variables = {f"OCF_RESKEY_{name}": value for name, value in given.items()}
+    variables |= {
+        "OCF_ROOT": _OCF,
+        "OCF_RESOURCE_INSTANCE": kind,
+        "OCF_RESKEY_CRM_meta_interval": "0",
+    }
+    _say(f"Asking {kind} whether it finds the address on this node")
+    done = ended([f"{_OCF}/resource.d/heartbeat/{kind}", "monitor"], _STEP_SECONDS, variables)
+    if done.status != 0:
+        raise RefusedError(
+            f"{kind} does not find the address here, so nothing was changed: {done.trouble()}\n"
+            "Give every node the AWS CLI and its EC2 permissions, or add --option NAME=VALUE."
+        )
+
+
+def _marks(cib: ET.Element) -> dict[str, str]:
+    """By the node on which a setup began, the service that it was for."""
+    return {
+        node.get("uname", ""): pair.get("value", "")
+        for node in cib.iterfind("configuration/nodes/node")
+        for pair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARK}']")
+    }
+
+
+def _attribute(node: str, *change: str) -> Command:
+    return ["crm_attribute", "--node", node, "--name", _MARK, *change]
+
+
+def _is_in_maintenance(cib: ET.Element) -> bool:
+    pairs = cib.iterfind("configuration/crm_config//nvpair[@name='maintenance-mode']")
+    return any(pair.get("value", "").lower() in TRUE for pair in pairs)
+
+
+def _default_nic() -> str:
+    found = re.search(r" dev (\S+)", ended(["ip", "route", "show", "default"], 5).output)
+    return found[1] if found else ""
+
+
+def _agrees() -> bool:
+    sys.stdout.write("Run them? [y/N] ")
+    sys.stdout.flush()
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
+def _say(text: str) -> None:
+    sys.stdout.write("\n".join(map(printable, text.split("\n"))) + "\n")
+    sys.stdout.flush()
