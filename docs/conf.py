@@ -19,6 +19,7 @@ PAGES = {
         "docs/nodes",
         "docs/overlay",
         "docs/migration",
+        "docs/leave",
         "docs/drills",
         "docs/command",
         "docs/dashboard",

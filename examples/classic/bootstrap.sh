@@ -230,24 +230,8 @@ cluster() {
     fi
     pcs property set stonith-enabled=false no-quorum-policy=ignore
     pcs resource defaults update resource-stickiness=INFINITY migration-threshold=1
-    pcs alert config | grep -q eip-agent-alert ||
-        pcs alert create id=eip-agent path=/usr/lib/eip-agent/eip-agent-alert
-    pcs resource config eip >/dev/null 2>&1 ||
-        pcs resource create eip ocf:eip-arbiter:eip op start timeout=60s monitor interval=10s \
-            meta multiple-active=block
-    [ -z "$overlay_address" ] || overlay
+    eip-agent setup --yes || fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"
     say "the cluster runs; eip-agent doctor on each node says whether a failover would work now"
-}
-
-# The overlay address is on the node that has the Elastic IP.
-overlay() {
-    pcs resource config vip >/dev/null 2>&1 && return
-    nic=$(ip -4 -o address show | awk -v here="$address/" 'index($4, here) == 1 {print $2}')
-    pcs resource create vip ocf:eip-arbiter:eip op start timeout=60s monitor interval=10s \
-        meta multiple-active=block --group service
-    pcs resource create vip-local ocf:heartbeat:IPaddr2 "ip=$overlay_address" cidr_netmask=32 \
-        "nic=$nic" meta multiple-active=stop_unexpected --group service
-    pcs resource group add service eip --before vip
 }
 
 case "${1:-}" in

@@ -43,8 +43,8 @@ module "control_plane" {{
 
 module "web" {{
   nodes = {{
-    n1 = {{ instance_id = "{ids[0]}", network_interface_id = "{ids[2]}" }}
-    n2 = {{ instance_id = "{ids[1]}", network_interface_id = "{ids[3]}" }}
+    n1 = {{ instance_id = "{ids[0]}" }}
+    n2 = {{ instance_id = "{ids[1]}", options = {{ interface = "{ids[2]}" }} }}
   }}
   addresses = {{
     eip = {{ allocation_id = "{address}" }}
@@ -79,7 +79,7 @@ class Terraform:
         self.run("get")  # the modules; the provider is there, so there is nothing to initialize
 
     def use(self, url: str, region: str, bucket: str, ids: list[str], address: str) -> None:
-        """Names what is there, as a user would: two instances, their interfaces, an address."""
+        """Names what is there, as a user would: two instances, an interface, an address."""
         values = {"url": url, "region": region, "bucket": bucket, "ids": ids, "address": address}
         (self._at / "override.tf").write_text(_OVERRIDE.format(**values))
 

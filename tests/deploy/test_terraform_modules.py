@@ -16,6 +16,7 @@ from deploy.emulator import REGION, ROOT
 from deploy.terraform import Terraform
 from eip_agent import __version__
 from eip_arbiter.aws import route_tags, tags
+from eip_arbiter_cli import account
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 EXAMPLES = ROOT / "examples/terraform"
@@ -48,8 +49,8 @@ module "web" {
     node_policy_arn = terraform_data.stack.output.policy
   }
   nodes = {
-    n1 = { instance_id = "i-1", network_interface_id = "eni-1" }
-    n2 = { instance_id = "i-2", network_interface_id = "eni-2" }
+    n1 = { instance_id = "i-1" }
+    n2 = { instance_id = "i-2", options = { interface = terraform_data.stack.id } } # not known yet
   }
   addresses = { eip = { allocation_id = "eipalloc-1" } }
   overlay_addresses = {
@@ -93,16 +94,19 @@ def test_the_outputs_that_are_read_are_the_templates() -> None:
     assert set(read) <= TEMPLATE["Outputs"].keys()
 
 
-def test_the_tags_are_those_that_the_code_reads() -> None:
+def test_join_terraform_and_the_reference_have_the_tags_that_the_arbiter_reads() -> None:
     assert options("nodes") == OF_AN_INSTANCE
     assert options("addresses") == OF_AN_ADDRESS
     assert options("overlay_addresses") == OF_A_ROUTE
-    said = set(re.findall(r'"(eip-arbiter:[a-z-]+)"', text("cluster")))
-    assert said == {tags.TAG_CLUSTER, tags.TAG_RESOURCE, tags.TAG_STACK, route_tags.TAG_ROUTES}
-    known = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
-    assert known == said - {route_tags.TAG_ROUTES} | OF_AN_INSTANCE | OF_AN_ADDRESS, (
-        "else a tag is new, and not offered"
-    )
+    read = {v for m in (tags, route_tags) for name, v in vars(m).items() if name.startswith("TAG_")}
+    read.add(route_tags.DECLARED)
+    key = "(eip-arbiter:[a-z-]+:?)"
+    said = set(re.findall(f'"{key}', text("cluster")))
+    assert said | OF_AN_INSTANCE | OF_AN_ADDRESS == read
+    reference = (ROOT / "docs/reference.md").read_text()
+    assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == read
+    joined = {v for v in vars(account).values() if isinstance(v, str) and re.fullmatch(key, v)}
+    assert said <= joined <= read
 
 
 def test_the_example_deploys_this_version_with_parameters_that_there_are() -> None:
@@ -115,7 +119,7 @@ def test_the_example_deploys_this_version_with_parameters_that_there_are() -> No
 @pytest.fixture(scope="module")
 def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     made = Terraform(tmp_path_factory.mktemp("terraform"))
-    made.use("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-1", "eni-2"], "e-1")
+    made.use("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-2"], "e-1")
     return made
 
 

@@ -28,7 +28,10 @@ See also [operator commands](operate.md) and [rules](rules.md).
 TAGS = {
     tags.TAG_CLUSTER: (
         "Elastic IP, instance, network interface",
-        "the cluster's name. **Required**: without it the arbiter ignores the resource",
+        (
+            "the cluster's name. **Required**, but [not on a node's only"
+            " interface](nodes.md#tags-on-network-interfaces)"
+        ),
     ),
     tags.TAG_STACK: (
         "Elastic IP",
@@ -72,7 +75,8 @@ ROUTE_TABLE_TAGS = {
     route_tags.TAG_ROUTES: "the functions may change the table's routes, whatever the value is",
     f"{route_tags.DECLARED}10.99.0.10/32": (
         "the table carries this [overlay address](overlay.md). The value is the cluster's name, and"
-        " then [options](overlay.md#3-tag-the-tables-and-create-the-first-routes)"
+        " then the address's options without their prefix, the same on all its tables:"
+        " `web resource=vip serve-without=no stack=eip-arbiter`"
     ),
 }
 METRICS = {
@@ -99,6 +103,10 @@ def page() -> str:
         "## Stack outputs\n",
         *_table(("output", "meaning"), _described("Outputs")),
         "## Tags\n",
+        "`eip-arbiter join` sets those that a cluster needs. By hand: `aws ec2 create-tags",
+        "--resources ID --tags Key=eip-arbiter:cluster,Value=web`. The nodes' role also needs the",
+        "policy `NodePolicyArn`, and for an overlay address, their source/destination check must",
+        "be off.\n",
         *_table(("tag", "on", "meaning"), _tags()),
         "## Agent settings\n",
         "In `/etc/eip-agent/eip-agent.conf`, section `[agent]`. An environment variable overrides",

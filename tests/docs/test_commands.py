@@ -137,7 +137,7 @@ def test_the_stacks_outputs_and_parameters_that_are_named_exist() -> None:
         for name in re.findall(r"OutputKey=='(\w+)'", text):
             assert name in outputs, page
             seen += 1
-    assert seen >= 2
+    assert seen >= 1
     (arguments,) = [a for _, a in uses("aws") if "examples/classic/template.yaml" in a]
     names = {word.partition("=")[0] for word in arguments if re.match(r"[A-Z]\w+=", word)}
     assert names

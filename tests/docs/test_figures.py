@@ -135,7 +135,7 @@ def test_every_command_for_a_start_timeout_gives_what_the_doctor_wants() -> None
         *(ROOT / "node_agent/man").glob("*"),
     ]
     sources = [
-        ROOT / "examples/classic/bootstrap.sh",
+        ROOT / "node_agent/src/eip_agent/setup/shells.py",
         ROOT / "node_agent/src/eip_agent/doctor/cluster.py",
     ]
     found = {
@@ -143,5 +143,5 @@ def test_every_command_for_a_start_timeout_gives_what_the_doctor_wants() -> None
         for path in (*pages, *sources)
         for seconds in re.findall(r"start timeout=(\d+)s", path.read_text())
     }
-    assert len(found) >= 5, "else this sees nothing"
+    assert len(found) >= 2, "else this sees nothing"
     assert {seconds for _, seconds in found} == {resources.START_TIMEOUT_SECONDS}

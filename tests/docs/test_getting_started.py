@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from docs.pages import ON_A_NODE, ROOT, RUN, RUNS_ON, Block, blocks, fences
+from docs.pages import ROOT, RUN, RUNS_ON, Block, blocks, fences
 from needs import needed
 
 pytestmark = pytest.mark.timeout(900)
@@ -25,14 +25,16 @@ _RUN_SECONDS = 180
 
 
 PIPX = f"""#!/bin/sh -e
+[ "$1" != ensurepath ] || exit 0
 [ "$1" = install ] && [ -f "$2/pyproject.toml" ]
-cat > "$(dirname "$0")/eip-arbiter" << end
+mkdir -p ~/.local/bin
+cat > ~/.local/bin/eip-arbiter << end
 #!/bin/sh
 PYTHONPATH=$(realpath "$2")/src exec {sys.executable} -m eip_arbiter_cli "\\$@"
 end
-chmod +x "$(dirname "$0")/eip-arbiter"
+chmod +x ~/.local/bin/eip-arbiter
 """
-"""Stands in for pipx, which needs a network: the command runs with this test's libraries."""
+"""A fake of pipx, which needs a network. As with the real one, the command is not on the PATH."""
 
 
 @pytest.fixture
@@ -154,14 +156,13 @@ def changes(clone: Path) -> str:
 def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
     terminal: Terminal,
 ) -> None:
-    typed = [b for b in blocks(PAGE) if b.mark == RUN or b.mark.startswith(RUNS_ON)]
-    assert [b.mark.split(",")[0] for b in typed] == ["runs on", RUN, RUN, RUN, RUN]
+    install, demo, typed = (b for b in blocks(PAGE) if b.mark == RUN or b.mark.startswith(RUNS_ON))
     before = changes(terminal.clone)
-    terminal.start(typed[0])
-    done = terminal.run("\n".join(block.text for block in typed[1:]))
+    terminal.start(demo)
+    done = terminal.run(install.text + typed.text)
     assert done.returncode == 0, done.stdout + done.stderr + terminal.log.read_text()
     status, _, afterwards = done.stdout.partition("\nserved by n2 ")
-    assert status.startswith("web is ok: n1 serves it"), done.stdout
+    assert "\nweb is ok: n1 serves it" in status, done.stdout
     assert re.search(r"\(eip\) +n1 ", status)
     assert re.search(r"^ok +address +n2 has ", afterwards, re.MULTILINE), done.stdout
     assert "R020" in afterwards, "the history names the rule by which it followed"
@@ -174,34 +175,3 @@ def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
 
 def test_every_block_of_the_page_is_marked() -> None:
     assert fences(PAGE) == len(blocks(PAGE))
-
-
-CLUSTER = """
-nodes='<node id="1" uname="n1"/><node id="2" uname="n2"/>'
-cibadmin --empty | sed "s#<nodes/>#<nodes>$nodes</nodes>#" > cib
-pcs() {
-    [ "$1 $2" != "resource create" ] || set -- "$@" --force # its agent is not installed
-    command pcs -f cib "$@"
-}
-pcs property set stonith-enabled=false no-quorum-policy=ignore
-pcs resource create app ocf:heartbeat:Dummy
-crm_simulate --xml-file cib --save-output cib --simulate --node-up n1 --node-up n2 > /dev/null
-"""
-"""One that is a file. It runs a service."""
-
-
-def test_the_address_starts_on_the_node_where_a_service_runs(tmp_path: Path) -> None:
-    """The page's commands are typed, and Pacemaker says what it would do."""
-    for tool in ("pcs", "crm_simulate"):
-        needed(tool, there=shutil.which(tool, path=f"{os.defpath}:/usr/sbin") is not None)
-    page = [block.text for block in blocks(PAGE) if block.mark == ON_A_NODE]
-    typed = [text for text in page if text.startswith("pcs ")]
-    before = re.findall("`(pcs resource group add .+?)`", (ROOT / "docs" / PAGE).read_text())
-    done = subprocess.run(
-        ["bash", "-ec", "\n".join([CLUSTER, *before, *typed, "crm_simulate -x cib --simulate"])],
-        cwd=tmp_path, env={"PATH": f"{os.defpath}:/usr/sbin", "HOME": str(tmp_path)},
-        capture_output=True, text=True, check=False, timeout=60,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stdout + done.stderr
-    runs = dict(re.findall(r"(\w+)\s+\(ocf:.+\):\s+Started (n\d)", done.stdout))
-    assert runs["eip"] == runs["app"], done.stdout

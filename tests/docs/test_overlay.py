@@ -9,37 +9,23 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from docs.pages import ON_A_NODE, ROOT, blocks, fences
-from eip_arbiter.aws.route_tags import TAG_ROUTES, declared
+from docs.pages import ROOT, blocks, fences
+from eip_arbiter.aws.route_tags import declared
 from needs import needed
 
 PAGE = "overlay.md"
 TEXT = (ROOT / "docs" / PAGE).read_text()
-TAGS = re.findall(r'"Key=([^,"]+),Value=([^"]+)"', TEXT)
-OPTIONS = re.findall(r"^\| `([a-z-]+=\w+)` \| `", TEXT, re.MULTILINE)
 
 
 def test_every_block_is_marked() -> None:
     assert fences(PAGE) == len(blocks(PAGE))
 
 
-@pytest.mark.parametrize(("key", "value"), TAGS)
-def test_the_arbiter_takes_a_tag_as_the_page_sets_it(key: str, value: str) -> None:
-    tags = {TAG_ROUTES: "yes", key: value}
-    ((destination, said),) = declared(
-        {"Tags": [{"Key": name, "Value": text} for name, text in tags.items()]}
-    ).items()
-    assert destination in ("10.99.0.10/32", "pl-0123456789abcdef0")
+def test_the_arbiter_takes_a_tables_tag_as_the_reference_shows_it() -> None:
+    reference = (ROOT / "docs/reference.md").read_text()
+    ((key, value),) = re.findall(r"`(eip-arbiter:route:.+?)`.*`(web .+?)`", reference)
+    ((destination, said),) = declared({"Tags": [{"Key": key, "Value": value}]}).items()
     assert (said.cluster, said.resource, said.wrong_of(destination)) == ("web", "vip", "")
-
-
-def test_the_arbiter_takes_every_option_of_the_page() -> None:
-    assert len(TAGS) == 2
-    assert len(OPTIONS) == 2
-    value = f"web {' '.join(OPTIONS)}"
-    key = "eip-arbiter:route:10.99.0.10/32"
-    (said,) = declared({"Tags": [{"Key": key, "Value": value}]}).values()
-    assert said.wrong_of("10.99.0.10/32") == ""
     assert not said.serve_without
 
 
@@ -50,35 +36,16 @@ pcs() {
     [ "$1 $2" != "resource create" ] || set -- "$@" --force # our agent is not installed
     command pcs -f cib "$@"
 }
-crm() { CIB_file=cib command crm --force "$@"; }
 pcs property set stonith-enabled=false no-quorum-policy=ignore
 crm_simulate --xml-file cib --save-output cib --simulate --node-up n1 --node-up n2 > /dev/null
 """
 """One that is a file."""
 
 
-@pytest.mark.parametrize("tool", ["pcs", "crm"])
-def test_the_routes_come_first_and_then_the_local_address_on_the_same_node(
-    tool: str, tmp_path: Path
-) -> None:
-    path = f"{os.defpath}:/usr/sbin"
-    for name in (tool, "pcs", "crm_simulate"):
-        needed(name, there=shutil.which(name, path=path) is not None)
-    typed = [b.text for b in blocks(PAGE) if b.mark == ON_A_NODE and b.text.startswith(tool)]
-    assert typed
-    done = subprocess.run(
-        ["bash", "-ec", "\n".join([CLUSTER, *typed, "crm_simulate -x cib --simulate"])],
-        cwd=tmp_path, env={"PATH": path, "HOME": str(tmp_path)},
-        capture_output=True, text=True, check=False, timeout=60,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stdout + done.stderr
-    started = re.findall(r"Resource action: (vip\S*) +start on (n\d)", done.stdout)
-    (first, there), (second, here) = started
-    assert (first, second, there) == ("vip", "vip-local", here), done.stdout
-
-
 PROMOTED = """
 pcs resource defaults update resource-stickiness=$STICKINESS migration-threshold=5000
+pcs resource create vip ocf:eip-arbiter:eip --group service
+pcs resource create vip-local ocf:heartbeat:IPaddr2 ip=10.99.0.10 --group service
 pcs resource create db ocf:pacemaker:Stateful promotable
 scores() { pcs node attribute n1 master-db="$1" && pcs node attribute n2 master-db="$2"; }
 decide() { for _ in 1 2 3; do crm_simulate -x cib --save-output cib --simulate > /dev/null; done; }
@@ -94,11 +61,10 @@ def test_the_address_follows_the_promoted_copy(stickiness: str, tmp_path: Path) 
     path = f"{os.defpath}:/usr/sbin"
     for name in ("pcs", "crm_simulate"):
         needed(name, there=shutil.which(name, path=path) is not None)
-    created = [b.text for b in blocks(PAGE) if b.mark == ON_A_NODE and b.text.startswith("pcs")]
-    (colocated,) = re.findall(r"`(pcs constraint colocation add service with Promoted .*?)`", TEXT)
+    (colocated,) = re.findall(r"`(pcs constraint colocation add vip with Promoted .*?)`", TEXT)
     made, _, decided = PROMOTED.partition("scores()")
     done = subprocess.run(
-        ["bash", "-ec", "\n".join([CLUSTER, *created, made, colocated, f"scores(){decided}"])],
+        ["bash", "-ec", "\n".join([CLUSTER, made, colocated, f"scores(){decided}"])],
         cwd=tmp_path,
         env={"PATH": path, "HOME": str(tmp_path), "STICKINESS": stickiness},
         capture_output=True, text=True, check=False, timeout=60,

@@ -1,8 +1,7 @@
 """The Ansible role under a real systemd, by the real Ansible; a second run changes nothing.
 
-The cluster is a file: Pacemaker's tools, `pcs` and `crm` all work on one. So what they are told is
-tried here, and what Pacemaker then does is the real cluster's tests' to try. The tests go on from
-each other.
+No cluster runs here. What `eip-agent setup` does is tried on real ones; here a fake of it shows how
+the role calls it and reads its answer. The tests go on from each other.
 """
 
 from __future__ import annotations
@@ -16,10 +15,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from xml.etree import ElementTree as ET
 
 import pytest
-import yaml
 from needs import needed
 from packages.conftest import ROOT, Built
 from packages.distributions import FORCE, database
@@ -30,7 +27,6 @@ pytestmark = pytest.mark.timeout(300)
 
 ENVIRONMENT = ROOT / ".venv-ways-in"
 EXAMPLE = ROOT / "examples/ansible"
-CIB = "/srv/cib.xml"
 NOT_NEEDED = (
     "ansible_test",
     "ansiblelint",
@@ -47,23 +43,22 @@ SETTINGS = {
     "eip_agent_table": "table",
     "eip_agent_function_url": "none",
     "eip_agent_settings": {"calm_seconds": 9},
+    "eip_agent_pacemaker": False,
 }
-PREPARE = f"""
-mv /usr/sbin/pcs /usr/sbin/pcs.real
-printf '#!/bin/sh\\nexec /usr/sbin/pcs.real -f "${{CIB_file:-{CIB}}}" "$@"\\n' > /usr/sbin/pcs
-chmod 755 /usr/sbin/pcs
+PREPARE = """
 rm -r /var/lib/apt/lists  # some machines read these anew for each question, which takes seconds
 """
 CONNECT = """
 - hosts: all
   gather_facts: false
-  serial: "{{ batch | default(9) }}"
-  environment: {CIB_file: "{{ cib }}"}
+  environment: {PATH: "/srv/fake:/usr/bin", SAYS: "{{ says }}", STATUS: "{{ status }}"}
   tasks:
-    - ansible.builtin.command: "{{ before | default('true') }}"
     - ansible.builtin.include_role: {name: eip_agent, tasks_from: pacemaker}
 """
 """Only what the role does after the agent runs, on hosts that are all this machine."""
+FAKE_SETUP = """#!/bin/sh
+echo "called: $*"; echo "$SAYS"; exit "$STATUS"
+"""
 
 
 @pytest.fixture(scope="module")
@@ -81,8 +76,6 @@ def machine(
     """A machine with Pacemaker, without the agent, and with Ansible in /srv."""
     needed("root", there=os.geteuid() == 0)
     needed("systemd", there=SYSTEMD.exists())
-    for tool in ("pcs", "crm"):
-        needed(tool, there=shutil.which(tool, path=f"{os.defpath}:/usr/sbin") is not None)
     folder = tmp_path_factory.mktemp("booted")
     with Booted(folder / "box", [built.deb], PREPARE) as made:
         (packages,) = ansible.parents[1].glob("lib/python*/site-packages")
@@ -91,28 +84,17 @@ def machine(
         shutil.copytree(EXAMPLE, made.path("/srv/example"))
         made.path("/srv/example/connect.yml").write_text(CONNECT)
         made.path("/etc/resolv.conf").write_text("")  # its DNS is silent, and would be waited for
-        start_anew(made, "n1")
+        made.path("/srv/fake").mkdir()
+        made.path("/srv/fake/eip-agent").write_text(FAKE_SETUP)
+        made.path("/srv/fake/eip-agent").chmod(0o755)
         yield made
-
-
-def start_anew(machine: Booted, *nodes: str, cib: str = CIB) -> None:
-    """A cluster that knows nothing but its nodes, and that it has no fencing, as `crm` wants."""
-    listed = "".join(f'<node id="{n}" uname="{node}"/>' for n, node in enumerate(nodes, 1))
-    empty = machine.run("cibadmin", "--empty").stdout
-    assert "<nodes/>" in empty
-    machine.path(cib).write_text(empty.replace("<nodes/>", f"<nodes>{listed}</nodes>"))
-    pcs(machine, "property", "set", "stonith-enabled=false", cib=cib)
-
-
-def pcs(machine: Booted, *arguments: str, cib: str = CIB) -> None:
-    machine.run("env", f"CIB_file={cib}", "pcs", *arguments)
 
 
 def run(
     machine: Booted, ansible: Path, *arguments: str, status: int = 0, settings: dict[str, Any]
 ) -> str:
     """What `ansible-playbook` prints, against the machine itself."""
-    environment = ["HOME=/root", "LANG=C.UTF-8", "PYTHONPATH=/srv/ansible", f"CIB_file={CIB}"]
+    environment = ["HOME=/root", "LANG=C.UTF-8", "PYTHONPATH=/srv/ansible"]
     environment += ["ANSIBLE_PIPELINING=1", "ANSIBLE_FORKS=1"]
     given = {**settings, "ansible_python_interpreter": "/usr/bin/python3"}
     done = machine.run(
@@ -135,59 +117,25 @@ def play(
     return int(changed), printed
 
 
-def connect(
-    machine: Booted,
-    ansible: Path,
-    *options: str,
-    hosts: dict[str, dict[str, str]] | None = None,
-    status: int = 0,
-    **settings: str,
-) -> str:
-    """Connects Pacemaker with the agent, as the role does at its end; by default on n1 and n2."""
-    own = hosts or {"n1": {}, "n2": {}}
-    known = {"cib": CIB, "eip_agent_cluster_id": "web", "eip_agent_shell": "pcs"}
-    inventory = {"all": {"hosts": {name: known | values for name, values in own.items()}}}
-    machine.path("/srv/hosts.json").write_text(json.dumps(inventory))
-    book = ("/srv/example/connect.yml", "--inventory", "/srv/hosts.json")
-    return run(machine, ansible, *book, *options, status=status, settings=settings)
-
-
-def configured(machine: Booted, cib: str = CIB) -> ET.Element:
-    return ET.fromstring(machine.path(cib).read_text())  # noqa: S314 - Pacemaker wrote it
-
-
-def names(machine: Booted) -> list[str]:
-    """The resources that Pacemaker has, in their order."""
-    return [found.attrib["id"] for found in configured(machine).iter("primitive")]
-
-
 def test_check_mode_passes_on_a_fresh_machine_and_says_what_it_skips(
     machine: Booted, ansible: Path
 ) -> None:
-    _, printed = play(machine, ansible, "--check")
+    _, printed = play(machine, ansible, "--check", eip_agent_pacemaker=True)
     assert "does not test the installation of eip-agent_1.0.0_all.deb" in printed
     assert "does not test the start of its services" in printed
-    assert "Create the resources" in printed
     assert not machine.path("/etc/eip-agent").exists()
-    assert names(machine) == []
 
 
 def test_it_installs_and_configures_all_and_the_second_run_changes_nothing(
     machine: Booted, ansible: Path
 ) -> None:
-    assert play(machine, ansible)[0] >= 6
+    assert play(machine, ansible)[0] >= 4
     assert play(machine, ansible)[0] == 0
     assert machine.run("systemctl", "is-active", "eip-agent").stdout == "active\n"
     assert machine.run("systemctl", "is-enabled", "eip-agent").stdout == "enabled\n"
     settings = machine.run("cat", "/etc/eip-agent/eip-agent.conf").stdout
     assert "cluster_id = web\n" in settings
     assert "calm_seconds = 9\n" in settings
-    (alert,) = configured(machine).iter("alert")
-    machine.run("test", "-x", alert.attrib["path"])
-    (resource,) = configured(machine).iter("primitive")
-    assert resource.attrib == {
-        "id": "eip", "class": "ocf", "provider": "eip-arbiter", "type": "eip",
-    }  # fmt: skip
 
 
 def test_no_user_can_swap_the_package_that_root_installs(machine: Booted) -> None:
@@ -209,84 +157,28 @@ def test_the_metadata_service_is_closed_only_if_asked(machine: Booted, ansible: 
     assert f" {machine.run('id', '-u', 'backup').stdout.strip()}" in allowed
 
 
-@pytest.mark.parametrize(
-    ("options", "hosts", "status"),
-    [(["--limit", "n1"], {}, 0), ([], {"n2": {"before": "false"}}, 2)],
-    ids=["a limit", "a host that failed"],
-)
-def test_nothing_is_created_while_a_node_has_no_agent(
-    machine: Booted, ansible: Path, options: list[str], hosts: dict[str, Any], status: int
+@pytest.mark.parametrize("check", [False, True], ids=["run", "check mode"])
+def test_what_the_role_makes_of_each_answer_of_the_setup(
+    machine: Booted, ansible: Path, check: bool
 ) -> None:
-    """Pacemaker would bar that node from the resource."""
-    start_anew(machine, "n1", "n2")
-    hosts = {"n1": {}, "n2": {}} | hosts
-    printed = connect(machine, ansible, *options, hosts=hosts, status=status)
-    assert "It has the nodes n1, n2, and this run has set up the agent only on n1." in printed
-    assert names(machine) == []
-    assert not list(configured(machine).iter("alert"))
-
-
-def test_host_after_host_the_last_one_creates_all(machine: Booted, ansible: Path) -> None:
-    start_anew(machine, "n1", "n2")
-    assert "only on n1." in connect(machine, ansible, batch="1")
-    assert names(machine) == ["eip"]
-
-
-def test_it_does_not_separate_the_address_from_a_service(machine: Booted, ansible: Path) -> None:
-    start_anew(machine, "n1", "n2")
-    pcs(machine, "resource", "create", "app", "ocf:heartbeat:Dummy", "--group", "web")
-    assert "Pacemaker already has app, and could start eip on another node." in connect(
-        machine, ansible, status=2
-    )
-    assert "Pacemaker has no group wbe." in connect(
-        machine, ansible, status=2, eip_agent_group="wbe"
-    )
-    assert names(machine) == ["app"]
-    connect(machine, ansible, eip_agent_group="none")
-    assert names(machine) == ["app", "eip"]
-
-
-@pytest.mark.parametrize("shell", ["pcs", "crm"])
-def test_the_address_comes_first_in_the_services_group(
-    machine: Booted, ansible: Path, shell: str
-) -> None:
-    start_anew(machine, "n1", "n2")
-    for name in ("app", "page"):
-        pcs(machine, "resource", "create", name, "ocf:heartbeat:Dummy", "--group", "web")
-    connect(machine, ansible, eip_agent_group="web", eip_agent_shell=shell)
-    (group,) = configured(machine).iter("group")
-    assert [member.attrib["id"] for member in group.iter("primitive")] == ["eip", "app", "page"]
-
-
-def facts(resource: ET.Element) -> set[tuple[str, ...]]:
-    """What a resource is told, whatever ids its parts have."""
-    told = {
-        ("op", part.attrib["name"], part.attrib["interval"], part.attrib.get("timeout", ""))
-        for part in resource.iter("op")
-        if part.attrib["name"] in {"start", "monitor"}
+    answers = {
+        "active": (2 if check else 0, "pcs resource create"),
+        "done": (0, "Nothing to change."),
+        "standby": (75, "Run it on n1."),
+        "refused": (1, "n2 has no agent."),
     }
-    return told | {("meta", p.attrib["name"], p.attrib["value"]) for p in resource.iter("nvpair")}
-
-
-def test_each_cluster_of_a_play_gets_the_same_by_either_shell(
-    machine: Booted, ansible: Path
-) -> None:
-    """`crm` is what SUSE has."""
-    hosts, made = {}, {}
-    for shell in ("pcs", "crm"):
-        cib = f"/srv/{shell}.xml"
-        start_anew(machine, shell, cib=cib)
-        hosts[shell] = {"eip_agent_cluster_id": shell, "eip_agent_shell": shell, "cib": cib}
-    connect(machine, ansible, hosts=hosts)
-    for shell in hosts:
-        (resource,) = configured(machine, hosts[shell]["cib"]).iter("primitive")
-        (alert,) = configured(machine, hosts[shell]["cib"]).iter("alert")
-        made[shell] = facts(resource) | {("alert", *alert.attrib.values())}
-    assert ("op", "start", "0s", "60s") in made["pcs"]
-    assert ("meta", "multiple-active", "block") in made["pcs"]
-    assert {tuple(w.removesuffix("s") for w in fact) for fact in made["crm"]} == {
-        tuple(w.removesuffix("s") for w in fact) for fact in made["pcs"]
-    }
+    hosts = {name: {"status": status, "says": says} for name, (status, says) in answers.items()}
+    machine.path("/srv/hosts.json").write_text(json.dumps({"all": {"hosts": hosts}}))
+    book = ["/srv/example/connect.yml", "--inventory", "/srv/hosts.json", *["--check"] * check]
+    printed = run(machine, ansible, *book, status=2, settings={"eip_agent_with": "web"})
+    recap = re.findall(r"^(\w+) +: .*changed=(\d).*failed=(\d)", printed, re.MULTILINE)
+    assert {name for name, changed, _ in recap if changed != "0"} == {"active"}
+    assert {name for name, _, failed in recap if failed != "0"} == {"refused"}
+    called = "setup --with web" if check else "setup --yes --with web"
+    assert set(re.findall(r"called: ([\w -]+)", printed)) == {called}
+    assert all(says in printed for _, says in answers.values())
+    real = machine.run("runuser", "-u", "nobody", "--", "eip-agent", *called.split(), check=False)
+    assert "Only root" in real.stderr, "the real one takes these options"
 
 
 @pytest.fixture
@@ -322,7 +214,7 @@ def test_dnf_installs_an_rpm_and_checks_its_signature_if_it_has_the_key(
 
     def install(name: str, key: str, status: int = 0) -> tuple[int, str]:
         given = {"eip_agent_package": f"/srv/{name}", "eip_agent_package_key": key}
-        return play(red_hat, ansible, status=status, eip_agent_pacemaker=False, **given)
+        return play(red_hat, ansible, status=status, **given)
 
     assert "plain.rpm is not signed" in install("plain.rpm", "/srv/key.asc", status=2)[1]
     install("signed.rpm", "/srv/key.asc")
@@ -330,17 +222,6 @@ def test_dnf_installs_an_rpm_and_checks_its_signature_if_it_has_the_key(
     red_hat.run("env", "HOME=/root", *erase)
     install("plain.rpm", "")
     red_hat.run("env", "HOME=/root", "rpm", "--query", "eip-agent")
-
-
-def test_pcs_is_told_what_the_real_cluster_is_told() -> None:
-    """`tests/cluster/test_classic.py` runs the bootstrap's commands on a real Pacemaker."""
-    role = yaml.safe_load((EXAMPLE / "roles/eip_agent/vars/main.yml").read_text())
-    bootstrap = (ROOT / "examples/classic/bootstrap.sh").read_text().replace("\\\n", " ")
-    typed = {" ".join(line.split()) for line in bootstrap.splitlines()}
-    commands = role["eip_agent_commands"]["pcs"]
-    alone = commands["resource"].partition(" {%")[0]
-    assert alone.replace("NAME", "eip") in typed
-    assert commands["alert"].replace("{{ eip_agent_alert }}", role["eip_agent_alert"]) in typed
 
 
 def test_ansibles_own_linter_finds_nothing(ansible: Path, tmp_path: Path) -> None:

@@ -17,11 +17,11 @@ locals {
       id   = node.instance_id
       tags = merge(local.cluster, { for option, value in node.options : "eip-arbiter:${option}" => value })
     } },
-    # EC2 gives the address to an interface, so the arbiter may touch tagged interfaces only.
+    # Only a node with several interfaces needs the tag on one of them.
     { for name, node in var.nodes : "interface ${name}" => {
-      id   = node.network_interface_id
+      id   = node.options["interface"]
       tags = local.cluster
-    } },
+    } if contains(keys(node.options), "interface") },
     { for resource, address in var.addresses : "address ${resource}" => {
       id = address.allocation_id
       tags = merge(

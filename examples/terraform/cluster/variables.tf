@@ -20,13 +20,12 @@ variable "cluster_id" {
 
 variable "nodes" {
   description = <<-TEXT
-    The nodes by their names. network_interface_id is the interface that gets the address. options are
-    the optional tags of an instance without their prefix, such as { priority = "1" }.
+    The nodes by their names. options are the optional tags of an instance without their prefix, such as
+    { priority = "1" }. A node with several network interfaces needs { interface = "eni-..." }.
   TEXT
   type = map(object({
-    instance_id          = string
-    network_interface_id = string
-    options              = optional(map(string), {})
+    instance_id = string
+    options     = optional(map(string), {})
   }))
 
   validation {

@@ -24,8 +24,8 @@ module "web" {
   cluster_id = "web"
   node_role  = "my-node-role"
   nodes = {
-    n1 = { instance_id = "i-0123456789abcdef0", network_interface_id = "eni-0123456789abcdef0" }
-    n2 = { instance_id = "i-0fedcba9876543210", network_interface_id = "eni-0fedcba9876543210" }
+    n1 = { instance_id = "i-0123456789abcdef0" }
+    n2 = { instance_id = "i-0fedcba9876543210" }
   }
   addresses = {
     eip = { allocation_id = "eipalloc-0123456789abcdef0" }

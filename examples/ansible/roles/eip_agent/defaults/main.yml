@@ -17,12 +17,8 @@ eip_agent_settings: {}
 eip_agent_guard: false
 eip_agent_guard_users: []
 
-# Creates Pacemaker's alert, and each resource that Pacemaker does not know yet.
+# Runs `eip-agent setup`, which needs the agent on all nodes of the cluster.
 eip_agent_pacemaker: true
 
-# The Pacemaker group that needs the address, or none. Required if Pacemaker has other resources, because it
-# could start the address on another node than the service.
-eip_agent_group: ""
-
-# The cluster's command.
-eip_agent_shell: "{{ 'crm' if ansible_facts['os_family'] == 'Suse' else 'pcs' }}"
+# The resource or group that needs the address, or none. Set it if `eip-agent setup` asks for --with.
+eip_agent_with: ""

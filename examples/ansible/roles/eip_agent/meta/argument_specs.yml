@@ -40,12 +40,8 @@ argument_specs:
         type: list
         elements: str
       eip_agent_pacemaker:
-        description: Whether Pacemaker's alert and resources are created.
+        description: Whether the role runs eip-agent setup.
         type: bool
-      eip_agent_group:
-        description: The Pacemaker group that needs the address, or none.
+      eip_agent_with:
+        description: The Pacemaker resource or group that needs the address, or none.
         type: str
-      eip_agent_shell:
-        description: The cluster's command.
-        type: str
-        choices: [pcs, crm]

@@ -33,10 +33,10 @@
 
 - name: Say that check mode skips the services
   ansible.builtin.debug:
-    msg: The agent is not installed yet, so check mode does not test the start of its services.
+    msg: The agent is not installed yet, so check mode does not test the start of its services or the setup.
   when: eip_agent_only_planned
 
 # Last, since a start of the resource asks the agent.
 - name: Connect Pacemaker with the agent
-  ansible.builtin.include_tasks: pacemaker.yml
-  when: eip_agent_pacemaker
+  ansible.builtin.import_tasks: pacemaker.yml
+  when: eip_agent_pacemaker and not eip_agent_only_planned
