@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import time
 from dataclasses import dataclass
@@ -79,7 +80,7 @@ class Migration:
         if killed:
             cluster.node(active).install("/var/lib/killed-in", "")
             path = "/usr/local/killing:/usr/local/bin:/usr/sbin:/usr/bin"
-            variables = {"KILLED_IN": "/var/tmp/killed-in", "PATH": path}
+            variables = {"KILLED_IN": "/var/lib/killed-in", "PATH": path}
         said, kills = "", 0
         while (done := self.type_on(active, *command, **variables))[0] and kills < 30:
             assert done[0] in (-9, 137), done[1]
@@ -106,7 +107,8 @@ class Migration:
         cluster.wait_until(
             lambda: not any(cluster.node(n).pids("eip-agent") for n in cluster.nodes), "no agents"
         )
-        assert "eip-a" not in cluster.run(standby, ["cibadmin", "-Q", "-o", "configuration"]).stdout
+        left = cluster.run(standby, ["cibadmin", "-Q", "-o", "configuration"]).stdout
+        assert not re.search('eip-agent|"eip-arbiter"', left), left
         del self.place.at_boot[1:]
 
     def moved(self) -> list[Move | Reroute]:

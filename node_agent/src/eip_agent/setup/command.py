@@ -104,7 +104,7 @@ class Setup:
             for number, command in numbered:
                 if steps.before and number == len(steps.before) + 1:
                     _say("Waiting until Pacemaker has found everything where it runs")
-                    _until(self._at_rest)
+                    _until(self._at_rest, _STEP_SECONDS)
                 _say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
                 done = ended(command, _STEP_SECONDS, pass_fds=[lock])
                 if done.status != 0:
@@ -169,7 +169,7 @@ class Setup:
         if self._leaves:
             # What was deleted must be forgotten too: Pacemaker would stop it as an orphan.
             known = {base_name(each) for each in plan.cib.iter("lrm_resource")}
-            looked = [name for name in [*names, *map(local_of, names)] if name in known]
+            looked = [n for n in [*names, *map(local_of, names)] if n in known or plan.kind(n)]
             started = []
         else:
             names = [name for name in names if plan.kind(name) in ("", "ours", AWSEIP, MOVE_IP)]
@@ -253,9 +253,9 @@ class Setup:
                 raise NoAnswerError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
 
 
-def _until(look: Callable[[], Any]) -> Any:
-    """What `look` gives once it raises no `NoAnswerError` any more, within a minute."""
-    ends, told = time.monotonic() + _WAIT_SECONDS, time.monotonic() + 3
+def _until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
+    """What `look` gives once it raises no `NoAnswerError` any more, within so long."""
+    ends, told = time.monotonic() + seconds, time.monotonic() + 3
     while True:
         try:
             return look()
@@ -263,7 +263,7 @@ def _until(look: Callable[[], Any]) -> Any:
             if time.monotonic() > ends:
                 raise
             if time.monotonic() > told:
-                _say(f"Waiting up to a minute: {printable(str(error).splitlines()[0])}")
+                _say(f"Waiting up to {seconds:g} s: {printable(str(error).splitlines()[0])}")
                 told = ends
         time.sleep(1.0)
 
