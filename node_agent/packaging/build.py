@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds the agent's packages: a .deb, an .rpm, and one file that installs it. Needs no root.
 
-layout.py lists the files of all three. The formats' own tools pack it (`dpkg-deb`, and `rpmbuild` of
+layout.py lists their files. The formats' own tools pack them (`dpkg-deb`, and `rpmbuild` of
 Debian's package `rpm`): they are on any Debian, and leave nothing to us but two descriptions.
 Everything is dated SOURCE_DATE_EPOCH, by default the last commit's time, and sorted, so that one
 commit gives the same bytes everywhere.
