@@ -20,7 +20,7 @@ from core.conftest import NewCluster, moving_routes
 from core.harness import Cluster
 from core.watch.watched import CALM, Watched
 from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, PROBLEM_ENDED
-from eip_arbiter_cli import carried, installing
+from eip_arbiter_cli import carried, installing, ways
 from eip_arbiter_cli.exits import Exit
 
 from lab.embedded.buckets import Bucket
@@ -29,6 +29,7 @@ from release import deploy
 
 LOADER = functools.cache(create_loader)
 """Each run would read AWS's models again."""
+BY_GATEWAY = {"DestinationCidrBlock": "0.0.0.0/0", "GatewayId": "igw-1"}
 VIP = "10.99.0.10"
 BUCKET = "eip-arbiter-123456789012-eu-central-1"
 WRITES = ("Create", "Delete", "Modify", "Attach", "Detach", "Associate", "Disassociate", "Replace")
@@ -41,7 +42,7 @@ def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: EmbeddedAws) -> None:
     monkeypatch.setattr(carried, "installer", lambda s: script.format(sorted(s.items())).encode())
     monkeypatch.setattr(installing, "POLL_SECONDS", 0.01)
     # The arbiter that moves routes is in this process: see `moving_routes`.
-    monkeypatch.setitem(aws.stack.parameters, "OverlayAddresses", "yes")  # type: ignore[arg-type]
+    monkeypatch.setitem(aws.stack.parameters, "OverlayAddresses", "yes")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
     aws.s3.buckets.clear()
     aws.s3.ahead_seconds = 0
@@ -120,8 +121,9 @@ def writes(aws: EmbeddedAws, since: float) -> list[str]:
     return [call.operation for call in calls if call.operation.startswith(WRITES)]
 
 
-def moved(aws: EmbeddedAws, since: float) -> list[object]:
-    return [each for each in (*aws.journal.moves(), *aws.journal.reroutes()) if each.at >= since]
+def moved(aws: EmbeddedAws, since: float) -> list[Any]:
+    entries: list[Any] = [*aws.journal.moves(), *aws.journal.reroutes()]
+    return [each for each in entries if each.at >= since]
 
 
 def shell(script: str) -> subprocess.CompletedProcess[str]:
@@ -144,7 +146,7 @@ def test_it_tags_what_is_there_and_the_arbiter_moves_nothing(run: Run, both: Clu
     both.local.hear(both.stands_by("n2"))
     assert {a.holder for a in both.snapshot.addresses.values()} == {both.instance("n1")}
     assert both.snapshot.nodes[both.instance("n2")].takes_any
-    assert [m for m in moved(both.aws, since) if m.from_interface != m.to_interface] == []  # type: ignore[attr-defined]
+    assert [m for m in moved(both.aws, since) if m.from_interface != m.to_interface] == []
 
 
 def test_repeated_it_changes_nothing_and_needs_only_the_name(run: Run, both: Cluster) -> None:
@@ -270,7 +272,7 @@ def test_what_is_in_the_way_is_named_before_any_change(
     assert "one IP address" in refusal(*nodes, "--address", "10.99.0.0/24")
     assert "VPC's range" in refusal(*nodes, "--address", "10.0.9.9", "--route-table", tables[0])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(both.aws.stack.parameters, "OverlayAddresses", "no")  # type: ignore[arg-type]
+        patch.setitem(both.aws.stack.parameters, "OverlayAddresses", "no")
         assert "OverlayAddresses=yes" in refusal(*nodes, "--address", VIP)
     route = {"RouteTableId": tables[0], "DestinationCidrBlock": f"{VIP}/32"}
     ec2(both).replace_route(**route, NetworkInterfaceId=both.world.nodes["n2"].interface_id)
@@ -329,6 +331,26 @@ def test_it_warns_until_the_nodes_have_a_way_without_the_address(run: Run, web: 
     assert f"(n2) loses its own Elastic IP {own['PublicIp']}" in way()[0]
 
 
+@pytest.mark.parametrize(
+    ("interface", "route", "works"),
+    [
+        ({"Ipv6Addresses": [{}]}, {"DestinationIpv6CidrBlock": "::/0"}, True),
+        (
+            {"Ipv6Addresses": [{}]},
+            {"DestinationIpv6CidrBlock": "::/0", "State": "blackhole"},
+            False,
+        ),
+        ({"Ipv6Addresses": []}, {"DestinationIpv6CidrBlock": "::/0"}, False),
+        ({}, {"DestinationCidrBlock": "0.0.0.0/0", "TransitGatewayId": "tgw-1"}, True),
+        ({"Association": {"PublicIp": "198.51.100.1", "IpOwnerId": "amazon"}}, BY_GATEWAY, False),
+        ({"Association": {"PublicIp": "198.51.100.1", "IpOwnerId": "1234"}}, BY_GATEWAY, True),
+    ],
+)
+def test_which_ways_outlast_a_move(interface: Any, route: Any, works: bool) -> None:
+    node = {"NetworkInterfaces": [{"Attachment": {"DeviceIndex": 0}, **interface}]}
+    assert ways._has_internet(node, {"Routes": [route]}, ["203.0.113.10"]) is works  # noqa: SLF001
+
+
 def test_the_line_runs_only_the_file_that_was_meant_and_ends(run: Run, web: Cluster) -> None:
     ran = run(*(word for word in whole(web) if word != "--json"))
     line, _, last = ran.out.strip().splitlines()
@@ -383,7 +405,7 @@ def test_systems_manager_installs_where_it_can(
     assert (answer["installed"], answer["by_hand"]) == ([n1], [n2])
     assert run(*whole(web, "--paste")).answer["by_hand"] == [n1, n2]
     spared: list[str] = []
-    shells |= {n1: lambda _: shell("echo no space >&2; false"), n2: spared.append}  # type: ignore[arg-type]
+    shells |= {n1: lambda _: shell("echo no space >&2; false"), n2: spared.append}  # type: ignore[dict-item]
     ran = run(*whole(web))
     assert (ran.status, spared) == (Exit.PROBLEMS, [])
     assert "  | no space\n" in ran.err
@@ -463,9 +485,11 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
         (PROBLEM_ENDED, each.detail["key"]) for each in opened
     }
     assert (watched.gauges[-1], watched.watch.memory.clusters()) == (CALM, frozenset())
-    assert in_use(run, web).holder == "n1"
+    assert run(*whole(web)).status == Exit.OK
+    web.local.hear(web.runs("n1", awaiting=("eip",)))
+    assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
     assert web.snapshot.table_id != table_id, "its terms begin again"
-    assert moved(web.aws, since) == []
+    assert [m for m in web.moves(since) if m.from_interface != m.to_interface] == []
 
 
 def test_tags_that_ec2_shows_late_do_not_bring_it_back(run: Run, web: Cluster) -> None:

@@ -170,6 +170,9 @@ class Region:
     def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass
 
+    def clear(self, _snapshot: object) -> bool:
+        return False
+
     def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "R050: a sentence", ""),)[
             :limit

@@ -45,7 +45,7 @@ def tags_of(thing: Described) -> dict[str, str]:
 def named(instance: Described) -> str:
     """An instance in a sentence."""
     name = "".join(filter(str.isprintable, tags_of(instance).get("Name", "")))
-    return instance["InstanceId"] + (f" ({name})" if name else "")
+    return f"{instance['InstanceId']} ({name})" if name else str(instance["InstanceId"])
 
 
 def private_ips(interface: Described) -> list[str]:

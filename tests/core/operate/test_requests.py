@@ -20,7 +20,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VERBS = (
-    "break-glass, cancel, doctor, failover, forget, history, list, move, pause, "
+    "break-glass, cancel, doctor, failover, forget, history, leave, list, move, pause, "
     "plan, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
@@ -64,6 +64,7 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
         ("pause", {"minutes": 1}, "by, cluster, minutes, reason, until"),
         ("cancel", {}, "by, cluster, order, reason, resource"),
         ("forget", {"node": "n2"}, "by, cluster, node, reason"),
+        ("leave", {}, "by, cluster, dry_run, gone, reason"),
         ("move", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
     ],
 )

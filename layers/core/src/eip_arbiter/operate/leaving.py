@@ -58,5 +58,5 @@ def _refuse_while_needed(snapshot: Snapshot, gone: Collection[str], now_ms: int)
         raise RefusedError(
             f"Pacemaker on {listed(silent)} may still need the arbiter: the agent is silent, and "
             f"has not said that it left. Type there: {_ON_NODES}. If you have done so, or a node "
-            f"is gone for good, add: {' '.join(f'--gone {name}' for name in silent)}"
+            f"is gone permanently, add: {' '.join(f'--gone {name}' for name in silent)}"
         )
