@@ -1,10 +1,12 @@
 """From "the stack is up" to "a failover would work", and out again, by the real commands.
 
 No systemd runs on these nodes, so the lab starts the agent that the installer has left there.
+`WAY_IN_FROM=aws-vpc-move-ip` runs it with three tables and Systems Manager, which takes minutes.
 """
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -21,6 +23,7 @@ from lab.real_site import Place, real_cluster, start_agent
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480)]
 
 MOST_SECONDS = 300
+RUNS = os.environ.get("WAY_IN_FROM", "nothing awseip").split()
 
 
 @pytest.fixture
@@ -57,7 +60,7 @@ def counted(place: Place, active: str) -> tuple[list[Move | Reroute], int, int]:
     return [e for e in entries if e.from_interface != e.to_interface], run.st_ino, run.st_mtime_ns
 
 
-@pytest.mark.parametrize("runs", ["nothing", "awseip", "aws-vpc-move-ip"])
+@pytest.mark.parametrize("runs", RUNS)
 def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> None:
     aws, cluster, world = place.aws, place.cluster, place.world
     (active,) = cluster.started_on("app")
