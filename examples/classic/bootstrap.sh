@@ -230,7 +230,9 @@ cluster() {
     fi
     pcs property set stonith-enabled=false no-quorum-policy=ignore
     pcs resource defaults update resource-stickiness=INFINITY migration-threshold=1
-    eip-agent setup --yes || fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"
+    nic=$(ip -4 -o address show | awk -v here="$address/" 'index($4, here) == 1 {print $2}')
+    eip-agent setup --yes --option "nic=$nic" ||
+        fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"
     say "the cluster runs; eip-agent doctor on each node says whether a failover would work now"
 }
 
