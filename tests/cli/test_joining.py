@@ -495,7 +495,7 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
 def test_tags_that_ec2_shows_late_do_not_bring_it_back(run: Run, web: Cluster) -> None:
     says_it_left(in_use(run, web), "n1", "n2")
     assert web.operate("leave")["outcome"] == "forgotten"
-    Watched(web.local, web).look()
+    web.aws.invoke("Watch", {})
     assert web.snapshot.is_blank
 
 

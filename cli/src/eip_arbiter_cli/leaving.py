@@ -53,7 +53,8 @@ def leave(
 
 
 def _untag(account: Account, ids: str, keys: Collection[str], what: str = "") -> None:
-    keys = sorted(key for key in keys if key.startswith(ec2.PREFIX))
+    # Never none: EC2 would then delete every tag.
+    keys = sorted(key for key in keys if key.startswith(ec2.PREFIX)) or [ec2.CLUSTER]
     said, tags = f"remove from {what or ids}: {', '.join(keys)}", [{"Key": key} for key in keys]
     account.plan(said, "ec2", "delete_tags", Resources=ids.split(), Tags=tags)
 

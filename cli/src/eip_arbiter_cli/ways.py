@@ -52,7 +52,7 @@ def _table(node: Described, tables: Sequence[Described]) -> Described:
         for each in table.get("Associations", ())
         if table["VpcId"] == node["VpcId"]
     }
-    return uses.get(node["SubnetId"]) or uses["main"]
+    return uses.get(node["SubnetId"]) or uses.get("main", {"RouteTableId": "", "Routes": []})
 
 
 def _has_internet(node: Described, table: Described, moving: Collection[str]) -> bool:
