@@ -231,8 +231,11 @@ cluster() {
     pcs property set stonith-enabled=false no-quorum-policy=ignore
     pcs resource defaults update resource-stickiness=INFINITY migration-threshold=1
     nic=$(ip -4 -o address show | awk -v here="$address/" 'index($4, here) == 1 {print $2}')
-    eip-agent setup --yes --option "nic=$nic" ||
-        fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"
+    # Each try waits a minute for both agents, and a new role may need several.
+    for try in 1 2 3 4 5; do
+        eip-agent setup --yes --option "nic=$nic" && break
+        [ "$try" != 5 ] || fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"
+    done
     say "the cluster runs; eip-agent doctor on each node says whether a failover would work now"
 }
 

@@ -24,7 +24,7 @@ tool=${0##*/}
 case "$tool $*" in
     *--query* | *--get-parameter* | *--version*) exec "/usr/sbin/$tool" "$@" ;;
 esac
-step=$(echo "$tool $*" | cksum)
+step=$(echo "$tool $*" | sed 's/--update [0-9]*//' | cksum)
 if [ -z "$KILLED_IN" ] || grep -qxF "$step" "$KILLED_IN"; then
     KILLED_IN= exec "/usr/sbin/$tool" "$@"
 fi
@@ -83,7 +83,7 @@ class Migration:
             variables = {"KILLED_IN": "/var/lib/killed-in", "PATH": path}
         said, kills = "", 0
         while (done := self.type_on(active, *command, **variables))[0] and kills < 30:
-            assert done[0] in (-9, 137), done[1]
+            assert done[0] in (-9, 137), done[1] + self.type_on(active, "crm_mon", "-1ro")[1]
             said, kills = said + done[1], kills + 1
             time.sleep(LUNCH_SECONDS)
         assert done[0] == 0, done[1]

@@ -18,7 +18,9 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * LUNCH_SEC
 def migration() -> Iterator[Migration]:
     with real_cluster() as place:
         cluster = place.cluster
-        Awseip().create(place, "meta", "priority=7", "--group", "web")
+        # Its stop runs the AWS CLI three times, which takes long on a busy machine.
+        times = "op", "start", "timeout=150s", "stop", "timeout=150s", "monitor", "timeout=150s"
+        Awseip().create(place, *times, "meta", "priority=7", "--group", "web")
         cluster.pcs("n1", *["resource", "create", "app", "ocf:heartbeat:Dummy", "--group", "web"])
         cluster.pcs("n1", *["constraint", "location", "eip", "prefers", "n1=1"])
         cluster.wait_until(lambda: len(cluster.started_on("app")) == 1, "the service runs", 150)

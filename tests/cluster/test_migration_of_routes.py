@@ -44,7 +44,7 @@ def create_move_ip(place: Place) -> None:
         "lookup_type": "NetworkInterfaceId",
     }
     given = [f"{name}={value}" for name, value in options.items()]
-    times = ("op", "start", "timeout=180s", "stop", "timeout=180s")
+    times = ("op", "start", "timeout=180s", "stop", "timeout=180s", "monitor", "timeout=120s")
     agent = "ocf:heartbeat:aws-vpc-move-ip"
     cluster.pcs("n1", "resource", "create", "vip", agent, *given, *times)
 

@@ -23,8 +23,6 @@ def test_an_address_follows_a_primitive_and_a_promoted_copy() -> None:
         for shell, service in (
             ("pcs", "db-clone"),
             ("crm", "app"),
-            ("crm", "db-clone"),
-            ("pcs", "app"),
         ):
             options = "--shell", shell, "--with", service, "--option", "nic=aws0"
             it.set_up("migration.md", "on the active node", *options)

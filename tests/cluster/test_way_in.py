@@ -96,7 +96,8 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
         status, answer = typed(aws, "leave", "web", "--yes")
         assert status == 3
         assert f"{name}: sudo eip-agent setup --leave" in answer["sentence"] or name == active
-        status, said = migration.type_on(name, "eip-agent", "setup", "--leave", "--yes")
+        to = [runs] * (runs == "nothing")
+        status, said = migration.type_on(name, "eip-agent", "setup", "--leave", *to, "--yes")
         assert status == 0, said
     cluster.wait_until(lambda: typed(aws, "leave", "web", "--yes")[0] == 0, "it has left", 20)
     tags = aws.client("ec2").describe_tags()["Tags"]

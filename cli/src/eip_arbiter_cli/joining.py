@@ -122,6 +122,11 @@ class _Look:
         self._roles()
         self._tag_nodes({*wanted, *self.resources})
         for address, resource in wanted.items():
+            if resource and (old := self.resources.get(address, resource)) != resource:
+                self.warnings.append(
+                    f"If Pacemaker already has {old} as ocf:eip-arbiter:eip, it can no longer "
+                    "start. In that case, answer no, and leave first."
+                )
             if address in self.elastic:
                 self._elastic_ip(address, resource)
             else:

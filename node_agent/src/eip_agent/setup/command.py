@@ -1,7 +1,6 @@
 """Looks, shows the commands, asks, and runs them.
 
-Everything changes in maintenance mode, which ends only when Pacemaker's own scheduler says that it
-would stop nothing. A node attribute says that this maintenance is ours, and where the service runs.
+Maintenance mode ends only when Pacemaker's own scheduler says that it would stop nothing.
 """
 
 from __future__ import annotations
@@ -16,39 +15,24 @@ import shutil
 import sys
 import tempfile
 import time
-import xml.etree.ElementTree as ET
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Callable
 
 from eip_agent.answer import client
 from eip_agent.answer.shown import printable
 from eip_agent.calls.commands import NoAnswerError, ask, ended
-from eip_agent.doctor.resources import TRUE
 from eip_agent.observe.cib import Cib, parsed
 from eip_agent.observe.pacemaker import parse_crm_mon
-from eip_agent.observe.roles import base_name, placed_on
 from eip_agent.settings import Settings
-from eip_agent.setup.plan import AWSEIP, MOVE_IP, NONE, Plan, RefusedError, local_of, parameters
-from eip_agent.setup.shells import Command, spelled
+from eip_agent.setup.definitions import parameters
+from eip_agent.setup.plan import Plan, RefusedError
+from eip_agent.setup.shells import Command
+from eip_agent.setup.steps import MAINTENANCE, ElsewhereError, Situation, Steps, is_in_maintenance
 
 FAILED, NOT_CONFIRMED, NOT_HERE = 1, 2, 75
-_MARK, _LOCK, _OCF = "eip-agent-setup", "/run/eip-agent-setup.lock", "/usr/lib/ocf"
+_LOCK, _OCF = "/run/eip-agent-setup.lock", "/usr/lib/ocf"
 _WAIT_SECONDS, _STEP_SECONDS = 60.0, 180.0
 _HARMFUL = ("stop", "demote", "migrate_to")
-
-
-class ElsewhereError(RefusedError):
-    """It has to be run on another node."""
-
-
-@dataclass(frozen=True)
-class Steps:
-    """`before` and `after` the scheduler's consent; `successors` must see their address here."""
-
-    before: list[Command]
-    after: list[Command]
-    successors: tuple[tuple[str, Mapping[str, str]], ...] = ()
 
 
 def setup(settings: Settings, arguments: argparse.Namespace) -> int:
@@ -69,6 +53,7 @@ class Setup:
         self._settings, self._arguments, self._folder = settings, arguments, folder
         self._shell = arguments.shell or ("pcs" if shutil.which("pcs") else "crm")
         self._leaves = arguments.leave is not None
+        self._began = int(time.time())
 
     def run(self) -> int:
         """Shows what is left, and does it if that is wanted."""
@@ -81,21 +66,26 @@ class Setup:
         if not steps.before + steps.after:
             _say("Nothing to change.")
             return 0
-        for kind, given in steps.successors:
-            _prove(kind, given)
+        if steps.before and not is_in_maintenance(self._cib().root):
+            _until(lambda: self._at_rest(steps.running))
+        if steps.note:
+            _say(steps.note)
         _say("These commands neither stop nor move what runs:\n")
         _say("".join(f"    {shlex.join(each)}\n" for each in steps.before + steps.after))
         if not (self._arguments.yes or (sys.stdin.isatty() and _agrees())):
             _say("Nothing was changed. To run them without a question, add --yes.")
             return NOT_CONFIRMED
+        for successor in steps.successors:
+            _prove(successor.get("type", ""), parameters(successor))
         if _until(self._steps) != steps:
             raise RefusedError("The cluster has changed meanwhile.\nType the command again.")
         self._carry_out(steps, lock)
-        if self._leaves:
-            _say(
-                "This node no longer needs the arbiter. Type the same on each other node, and then"
-            )
-            _say(f"on your machine: eip-arbiter leave {self._settings.cluster_id}")
+        if steps.elsewhere:
+            again = ", and then here again" if self._leaves else ""
+            _say(f"More addresses are on {', '.join(steps.elsewhere)}. Type the same there{again}.")
+        elif self._leaves:
+            _say("This node no longer needs the arbiter. Type the same on each other node,")
+            _say(f"and then on your machine: eip-arbiter leave {self._settings.cluster_id}")
         return 0
 
     def _carry_out(self, steps: Steps, lock: int) -> None:
@@ -104,13 +94,13 @@ class Setup:
             for number, command in numbered:
                 if steps.before and number == len(steps.before) + 1:
                     _say("Waiting until Pacemaker has found everything where it runs")
-                    _until(self._at_rest, _STEP_SECONDS)
+                    _until(lambda: self._at_rest(steps.running), _STEP_SECONDS)
                 _say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
                 done = ended(command, _STEP_SECONDS, pass_fds=[lock])
                 if done.status != 0:
                     raise RefusedError(done.trouble(done.said))  # noqa: TRY301 - as the wait's
         except (RefusedError, NoAnswerError) as error:
-            if not _is_in_maintenance(self._cib().root):
+            if not is_in_maintenance(self._cib().root):
                 raise
             back = "" if self._leaves else " To go back: eip-agent setup --leave"
             raise RefusedError(
@@ -128,54 +118,16 @@ class Setup:
         Raises:
             NoAnswerError: for what may be right in a moment.
         """
-        cib, status, names = self._cib(), self._status(), self._settings.resources
-        here = ask(self._settings.crm_node, "--name").output.strip()
+        cib, status, settings = self._cib(), self._status(), self._settings
+        here = ask(settings.crm_node, "--name").output.strip()
         addresses, options = status.get("addresses", {}), dict(self._arguments.option)
-        plan = Plan(cib.root, names, addresses, self._shell, _default_nic(), options)
-        marks = _marks(cib.root)
-        goes_on = bool(marks) and _is_in_maintenance(cib.root)
-        service = next(iter(marks.values()), "")
+        about = self._shell, _default_nic(), options, settings.cluster_id
+        plan = Plan(cib.root, settings.resources, addresses, *about)
+        situation = Situation(plan, cib.shown, status, here, self._began, self._arguments)
         if self._leaves:
-            changes, last = list(plan.leaving(self._arguments.leave)), self._farewell(status)
-            service, is_needed = NONE, "ours" in map(plan.kind, names)
-        else:
-            self._require_agents(cib, here, addresses)
-            is_needed = any(plan.kind(name) in ("", AWSEIP, MOVE_IP) for name in names)
-            if is_needed or goes_on:
-                is_new = not all(map(plan.kind, names))
-                service = self._arguments.service or service or (plan.service() if is_new else NONE)
-            changes, last = list(plan.coming(service if is_needed or goes_on else "")), []
-        unmark = [_attribute(node, "--delete") for node in marks]
-        if not (is_needed or goes_on):
-            return Steps([], changes + unmark + last)
-        if not goes_on and _is_in_maintenance(cib.root):
-            end = shlex.join(spelled(self._shell, "maintenance", "false"))
-            raise RefusedError(f"Somebody has put the cluster in maintenance mode.\nType: {end}")
-        self._require_here(cib, here, set(marks) if goes_on else set(), service, status)
-        if not goes_on:
-            self._at_rest()
-        begin = [_attribute(here, "--update", service), spelled(self._shell, "maintenance", "true")]
-        end_of_it = [spelled(self._shell, "maintenance", "false"), _attribute(here, "--delete")]
-        stale = [command for command in unmark if command != end_of_it[1]]
-        before = [*([] if goes_on else stale + begin), *changes, *self._adopt(plan)]
-        running = [name for name in names if self._leaves and here in placed_on(cib.shown, name)]
-        olds = (plan.successor(name, self._arguments.leave) for name in running)
-        successors = tuple((o.get("type", ""), parameters(o)) for o in olds if o is not None)
-        return Steps(before, end_of_it + last, successors)
-
-    def _adopt(self, plan: Plan) -> list[Command]:
-        """Has the resources find the address running, so that Pacemaker need not start them."""
-        names = list(self._settings.resources)
-        if self._leaves:
-            # What was deleted must be forgotten too: Pacemaker would stop it as an orphan.
-            known = {base_name(each) for each in plan.cib.iter("lrm_resource")}
-            looked = [n for n in [*names, *map(local_of, names)] if n in known or plan.kind(n)]
-            started = []
-        else:
-            names = [name for name in names if plan.kind(name) in ("", "ours", AWSEIP, MOVE_IP)]
-            started = looked = [*names, *(local_of(n) for n in names if plan.needs_local(n))]
-        starts = [["crm_resource", "--force-start", "--resource", name] for name in started]
-        return starts + [["crm_resource", "--refresh", "--force", "--resource", n] for n in looked]
+            return situation.leaving(self._farewell(status))
+        self._require_agents(cib, here, addresses)
+        return situation.coming()
 
     def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
         """Ends the agent, and takes back what it and the resource agent have left on this node."""
@@ -211,44 +163,21 @@ class Setup:
                 "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
             )
 
-    def _require_here(
-        self, cib: Cib, here: str, marked: set[str], service: str, status: Mapping[str, Any]
-    ) -> None:
-        """Only the node that runs the service can adopt its address without a move."""
-        watched = [*self._settings.resources, service]
-        running = {node for name in watched for node in placed_on(cib.shown, name)}
-        holders = (each["holder"] for each in status.get("addresses", {}).values())
-        having = {
-            status["node_names"].get(one, here) for one in holders if one and not self._leaves
-        }
-        nodes = sorted(marked or running or having or {here})
-        if len(nodes) > 1:
-            raise RefusedError(
-                f"The service and its addresses are on several nodes: {', '.join(nodes)}.\n"
-                "Move them to one, and type the command again."
-            )
-        if nodes != [here]:
-            raise ElsewhereError(f"{nodes[0]} is the active node.\nType the command there first.")
-
-    def _at_rest(self) -> None:
+    def _at_rest(self, running: list[str]) -> None:
         """Whether Pacemaker, out of maintenance mode, would leave everything where it is.
 
         Raises:
             NoAnswerError: it would not, or has not looked yet.
         """
         root = copy.deepcopy(Cib.live(self._settings, self._folder).root)
-        for pair in root.iterfind("configuration/crm_config//nvpair[@name='maintenance-mode']"):
+        for pair in root.iterfind(MAINTENANCE):
             pair.set("value", "false")
         graph = next(Cib(self._settings, self._folder, "managed", root).transitions()).graph()
         for action in graph.iterfind("synapse/action_set/rsc_op"):
             task, name = action.get("operation", ""), action.get("operation_key", "")
             name = name.rpartition(f"_{task}_")[0]
             is_probe = action.get("operation_key", "").endswith("_monitor_0")
-            if (
-                is_probe
-                or task in _HARMFUL
-                or (task == "start" and name in self._settings.resources)
-            ):
+            if is_probe or task in _HARMFUL or (task == "start" and name in running):
                 node = action.get("on_node")
                 raise NoAnswerError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
 
@@ -290,24 +219,6 @@ def _prove(kind: str, given: Mapping[str, str]) -> None:
             f"{kind} does not find the address here, so nothing was changed: {done.trouble()}\n"
             "Give every node the AWS CLI and its EC2 permissions, or add --option NAME=VALUE."
         )
-
-
-def _marks(cib: ET.Element) -> dict[str, str]:
-    """By the node on which a setup began, the service that it was for."""
-    return {
-        node.get("uname", ""): pair.get("value", "")
-        for node in cib.iterfind("configuration/nodes/node")
-        for pair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARK}']")
-    }
-
-
-def _attribute(node: str, *change: str) -> Command:
-    return ["crm_attribute", "--node", node, "--name", _MARK, *change]
-
-
-def _is_in_maintenance(cib: ET.Element) -> bool:
-    pairs = cib.iterfind("configuration/crm_config//nvpair[@name='maintenance-mode']")
-    return any(pair.get("value", "").lower() in TRUE for pair in pairs)
 
 
 def _default_nic() -> str:

@@ -111,14 +111,14 @@ class Ec2Addresses:
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
     ) -> str | None:
         """One AssociateAddress with DryRun, or one by each name."""
-        codes = []
+        call, codes = partial(self._call, allocation_id, private_ip, AllowReassociation=True), []
         for name in self._names(interface_id, instance_id):
-            code = self._call(allocation_id, private_ip, name, refused, AllowReassociation=True)
+            code: str | None = call(name, refused)
             if code is None or code in THROTTLED:
                 return code
             if code == NOT_ALLOWED:
                 self._refused_at[name] = time.monotonic()
-            codes.append(str(code))
+            codes.append(code)
         return min(codes, key=lambda code: code == NOT_ALLOWED)
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
