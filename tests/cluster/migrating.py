@@ -1,6 +1,6 @@
 """A running cluster that `eip-agent setup` changes, and what is counted meanwhile.
 
-`LUNCH_SECONDS=70` pauses after each step for longer than every timer of the agent and the arbiter.
+`LUNCH_SECONDS=70` pauses after each step: longer than the metadata lag and the per-minute check.
 """
 
 from __future__ import annotations

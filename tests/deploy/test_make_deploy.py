@@ -115,7 +115,9 @@ def test_a_new_default_arrives_and_choices_stay_also_after_sams_own_questions(
     status, said, output = make(aws, "deploy", template=newer)
     assert (status, said.partition(" Next")[0]) == (0, f"{IT} is updated.")
     assert "parameters: DriftSeconds, Gone, RouteTablesRole\n" in output
-    assert saved(aws)["parameter_overrides"] == 'LogRetentionDays="7" NotifyEmail=""', "it had another"
+    assert saved(aws)["parameter_overrides"] == 'LogRetentionDays="7" NotifyEmail=""', (
+        "it had another"
+    )
     values = values_of(dict(aws.stack(NAME)))
     names = ("DriftSeconds", "LogRetentionDays", "WatchMemory", "NotifyEmail")
     assert [values[name] for name in names] == ["20", "7", "1769", ""]
