@@ -47,7 +47,10 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Operate", payload)
     answer = invocation.result
-    assert answer["outcome"] != "refused", answer
+    if payload["verb"] == "leave":  # understood, but these nodes need the arbiter
+        assert "sudo eip-agent setup --leave" in answer["sentence"]
+    else:
+        assert answer["outcome"] != "refused", answer
     assert answer["sentence"]
     if "wait_seconds" in payload and not payload.get("dry_run"):
         # No sample names its order: used a second time, it would do nothing.
