@@ -290,7 +290,7 @@ class EmbeddedAccount:
                 if self.commands
                 else []
             )
-            is_probed = bool(ran) and "setsid" in ran[-1]
+            is_probed = any("setsid" in text for text in ran)
             if self.has_ipv6 and not is_probed and node not in self._cut:
                 return
             (self._cut.discard if works else self._cut.add)(node)

@@ -102,8 +102,11 @@ def test_a_planned_stop_moves_group_and_promotion_with_their_addresses(place: Pl
     await_all_on(place, peer)
     moves = place.aws.journal.moves(since=began)
     assert len([move for move in moves if move.to_instance]) == len(WATCHED)
-    assert last_grants(place) == dict.fromkeys(WATCHED, "R061")
+    grants = last_grants(place)
     place.cluster.start(holder)
+    # The group follows its first member, if that is released before the old node sees all stopped.
+    assert grants.pop("web") in ("R061", "R073")
+    assert grants == {"eip": "R061", "db": "R061"}
 
 
 def test_a_power_loss_moves_them_as_well(place: Place) -> None:

@@ -123,11 +123,10 @@ class TestWhenTheBusIsAway:
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
     def test_an_entry_that_eventbridge_refuses_is_counted_too(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
-        nowhere = local.announcer(aws, bus_name="nobodys")
-        local.arbiter = replace(local.arbiter, announcer=nowhere)
+        monkeypatch.setattr("eip_arbiter.aws.announcer.SOURCE", "aws.ec2")
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
