@@ -123,9 +123,10 @@ class TestWhenTheBusIsAway:
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
     def test_an_entry_that_eventbridge_refuses_is_counted_too(
-        self, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+        self, aws: EmbeddedAws, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
+        local.arbiter = replace(local.arbiter, announcer=local.announcer(aws))
         monkeypatch.setattr("eip_arbiter.aws.announcer.SOURCE", "aws.ec2")
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
