@@ -18,7 +18,7 @@ _HEAD = """# Measurements
 
 All figures come from one run on one machine (Debian 12, two cores, {machine}, Python {python}).
 Compare the columns of one line with each other, not with another machine. AWS is
-[emulated](lab.md) and answers in milliseconds, so the times are **control plane only**.
+[emulated](timing.md#how-long-aws-takes), so the times are **control plane only**.
 
 ## On real clusters
 

@@ -132,7 +132,7 @@ class TestWhenTheBusIsAway:
         local.hear(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
         assert "EventsLost" in local.told.of("count")
-        assert "Event bus nobodys does not exist" in str(local.told)
+        assert "NotAuthorizedForSource" in str(local.told)
 
 
 def test_two_addresses_that_move_at_once_are_told_after_both_have_settled(
