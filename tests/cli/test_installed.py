@@ -47,7 +47,9 @@ def source(tmp_path: Path) -> Path:
 def on_39(source: Path, tmp_path: Path) -> Path:
     """The folder of its programs. It is built with no tool on the path, and its source is gone."""
     python = interpreter("3.9")
-    if python is None:  # also in CI, as in agent/test_pythons.py
+    if python is None:
+        # A skip also in CI, which installs only Debian's packages, and Debian has one Python.
+        # The run's summary names it.
         pytest.skip("Python 3.9 is missing: tested where the machine has it")
     output(python, "-m", "venv", "venv", at=tmp_path)
     pip = ("env", "PATH=/nowhere", tmp_path / "venv/bin/pip")

@@ -169,7 +169,7 @@ class Association:
 THROTTLED = ("RequestLimitExceeded", "Throttling", "ThrottlingException")
 TAG_CLUSTER = "eip-arbiter:cluster"
 NOT_ALLOWED = "UnauthorizedOperation"
-"""EC2's no where that tag is missing."""
+"""What EC2 answers if that tag is missing."""
 
 NOT_FREE = "Resource.AlreadyAssociated"
 """EC2's no to an association that takes the address from nobody."""

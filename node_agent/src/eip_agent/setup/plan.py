@@ -219,12 +219,12 @@ class Plan:
         yield from self._kept_good([*members, *map(local_of, locals_)])
 
     def _kept_good(self, names: list[str]) -> Iterator[Command]:
-        """After a split-brain, Pacemaker would restart the good copy too; 2.1.3 knows better."""
+        """After a split-brain, only the second copy is to stop. That needs Pacemaker 2.1.3."""
         version = self.cib.find("configuration/crm_config//nvpair[@name='dc-version']")
         numbers = ("" if version is None else version.get("value", "")).partition("-")[0]
-        is_able = [int(n) for n in re.findall("[0-9]+", numbers)[:3]]
+        release = [int(n) for n in re.findall("[0-9]+", numbers)[:3]]
         said = ".//nvpair[@name='multiple-active']"
-        if is_able < [2, 1, 3] or self.cib.find(f"configuration/rsc_defaults/{said}") is not None:
+        if release < [2, 1, 3] or self.cib.find(f"configuration/rsc_defaults/{said}") is not None:
             return
         for name in dict.fromkeys(names):
             if (found := self.find(name)) is None or found.find(said) is None:

@@ -83,7 +83,7 @@ class Ec2Addresses:
         raise min(errors, key=lambda error: error.code == NOT_ALLOWED)
 
     def _names(self, *ids: str) -> list[str]:
-        """By which ids to ask. What was refused last comes last, else the instance first."""
+        """The ids in the order to try: the instance first, unless it was refused more recently."""
         return sorted(filter(None, reversed(ids)), key=lambda i: self._refused_at.get(i, 0.0))
 
     def _call(
