@@ -16,6 +16,9 @@ from eip_agent.observe.pacemaker import parse_quorum_mode
 from eip_agent.remember.sight import NEVER, PacemakerView
 from eip_agent.settings import Settings
 
+COROSYNC_CONF = "/etc/corosync/corosync.conf"
+MODEL, OUTVOTED = "eip_arbiter", "eip-arbiter-outvoted"
+"""The third vote as a quorum device, and the attribute of a node that was refused it."""
 _AGAIN_SECONDS = 300.0
 
 _ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
@@ -24,6 +27,12 @@ _ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
 _NUMBER = re.compile(r"^(Total votes|Quorum): +([0-9]+)", re.MULTILINE)
 _FLAGS = re.compile(r"^Flags:.*$", re.MULTILINE)
 _TOLERANT = re.compile(r"^Flags:.*(AutoTieBreaker|LastManStanding)", re.MULTILINE)
+
+
+def third_vote_nodes(conf: str) -> int:
+    """For how many nodes the text of corosync.conf asks for the third vote; 0 if it does not."""
+    is_on = re.search(rf"^\s*model:\s*{MODEL}\s*$", conf, re.MULTILINE)
+    return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_on else 0
 
 
 def votes(quorumtool: str) -> tuple[object, ...]:
