@@ -50,6 +50,8 @@ class Node:
         self.number = number
         self.home = STATE / "nodes" / name
         self.disk = self.home / "disk"
+        self.lost_power: list[float] = []
+        """When it did, by `time.monotonic()`: the node itself cannot write that down."""
         self._pid: int | None = None
         self._namespace = ""
         self._power: subprocess.Popen[bytes] | None = None
@@ -140,6 +142,7 @@ class Node:
         """Pull the links, then kill process 1: the kernel ends all others of the node at once."""
         network.pull_out(self.name)
         os.kill(self._live_pid(), signal.SIGKILL)
+        self.lost_power.append(time.monotonic())
         if self._power is not None:
             self._power.wait()
         self._pid = None

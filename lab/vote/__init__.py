@@ -1,0 +1,1 @@
+"""The third vote on real clusters, measured in one run with `two_node`: `make lab-vote`."""

@@ -1,0 +1,21 @@
+#!/bin/sh
+# The resource agent of a fake service. It writes down when a copy begins and when it has ended.
+# /proc/uptime is one clock for all nodes of the lab.
+name=${OCF_RESOURCE_INSTANCE%%:*}
+running=/run/resource-agents/lab-$name
+note() {
+    read -r now _ < /proc/uptime
+    read -r node < /etc/hostname
+    echo "$now $node $name $1" >> /run/eip-arbiter-lab/nodes/services.log
+}
+case $1 in
+start) [ -e "$running" ] || { note start && : > "$running"; } ;;
+stop) [ ! -e "$running" ] || { sleep 0.5 && rm "$running" && note stop; } ;; # a database flushes
+monitor) [ -e "$running" ] || exit 7 ;;
+meta-data)
+    echo '<?xml version="1.0"?><resource-agent name="service"><version>1.1</version><parameters/>'
+    echo '<actions><action name="start" timeout="20s"/><action name="stop" timeout="20s"/>'
+    echo '<action name="monitor" timeout="20s" interval="10s"/></actions></resource-agent>'
+    ;;
+*) exit 3 ;;
+esac
