@@ -22,7 +22,7 @@ PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 WITH_PIP := PATH="$(CURDIR)/.venv-sam/bin:$$PATH"
 export SAM_CLI_TELEMETRY := 0
 
-.PHONY: help demo lab lab-faults troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
+.PHONY: help demo lab lab-faults lab-vote troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
 
 help: ## List the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -35,6 +35,9 @@ lab: $(VENV)/.lab packages ## The same on a real Pacemaker cluster, compared wit
 
 lab-faults: $(VENV)/.lab packages ## Inject random faults into real clusters (root): ROUNDS=100, SEED=1, ARGS="--first 7"
 	@$(PY) -m lab.rounds --rounds $(ROUNDS) --seed $(SEED) $(ARGS)
+
+lab-vote: $(VENV)/.lab packages ## Compare the third vote with two_node on real clusters (root): ROUNDS=50, ARGS="--clusters 2"
+	@env -u PYTHONDONTWRITEBYTECODE $(PY) -m lab.vote --rounds $(ROUNDS) $(ARGS)
 
 troubles: $(VENV)/.lab packages ## Six troubles on a real cluster, as the person on call meets them (root)
 	@$(PY) -m lab.troubles $(ARGS)
