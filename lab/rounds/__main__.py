@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from lab.cluster import enclosure
+from lab.cluster.config import TWO_NODES
 from lab.cluster.crews import BrokenError, told_by
 from lab.embedded.ways import LAYOUTS
 from lab.promises.rounds import run as run_promises
@@ -28,26 +29,27 @@ from spec.spinning import missing_tools
 def play(
     seed: int, numbers: Sequence[int], way: Sequence[str], logs: Path | None, jobs: int
 ) -> Iterator[Outcome]:
-    """Plays rounds on as many clusters as there are sizes among them, as they come.
+    """Plays rounds on a cluster for each size among them, or on `jobs` with the third vote.
 
     Args:
         seed: Of what is drawn.
         numbers: The rounds.
-        way: A layout's name, after how many seconds EC2 assigns an address again, and `overlay`
-            where there is an overlay address as well.
+        way: A layout's name, after how many seconds EC2 assigns an address again, `overlay`
+            where there is an overlay address as well, and the third vote's policy or nothing.
         logs: Where the logs of violations are kept.
         jobs: Clusters at a time.
 
     Raises:
         BrokenError: a cluster could not be made, or its process ended.
     """
-    by_size: dict[int, list[int]] = {}
-    for number in numbers:
-        by_size.setdefault(draw(seed, number).size, []).append(number)
+    by_size: dict[tuple[int, int], list[int]] = {}
+    for index, number in enumerate(numbers):
+        share = index % jobs if way[-1] else 0
+        by_size.setdefault((draw(seed, number).size, share), []).append(number)
     more = [*way, *([str(logs)] if logs else [])]
     commands = [
         partial(_worker, [str(size), str(seed), json.dumps(mine)], more)
-        for size, mine in by_size.items()
+        for (size, _), mine in by_size.items()
     ]
     together = [commands[i : i + jobs] for i in range(0, len(commands), jobs)]
     return (from_json(told) for these in together for told in told_by(these))
@@ -68,11 +70,17 @@ def run(arguments: argparse.Namespace) -> int:
     arguments.overlay |= arguments.kind is not None and KINDS[arguments.kind].of_routes
     numbers = _numbers(arguments)
     overlay = "overlay" if arguments.overlay else "none"
-    way = (arguments.layout, str(arguments.new_address_seconds), overlay)
+    way = (
+        arguments.layout,
+        str(arguments.new_address_seconds),
+        overlay,
+        arguments.third_vote or "",
+    )
     began = time.monotonic()
     print(
         f"fault rounds: {len(numbers)} of seed {arguments.seed}; real Pacemaker and Corosync, "
-        f"the AWS is embedded; layout {arguments.layout}; overlay address: {overlay}",
+        f"the AWS is embedded; layout {arguments.layout}; overlay address: {overlay}"
+        + (f"; third vote: {arguments.third_vote}" if arguments.third_vote else ""),
         flush=True,
     )
     for tool in missing_tools():
@@ -90,6 +98,8 @@ def run(arguments: argparse.Namespace) -> int:
     seconds = time.monotonic() - began
     wrong = sorted(outcome.number for outcome in outcomes if not outcome.ok)
     print(f"\n{show.table(outcomes)}\n")
+    if arguments.third_vote:
+        print(f"{show.two_copies(outcomes)}\n")
     print(f"{seconds:.0f} s in all; {f'VIOLATED in rounds {wrong}' if wrong else 'no violation'}")
     if arguments.json:
         document = {
@@ -128,6 +138,8 @@ def main() -> int:
     parser.add_argument("--new-address-seconds", type=float, default=20.0, help=again)
     overlay = "an overlay address beside the Elastic IP, and faults of its route tables"
     parser.add_argument("--overlay", action="store_true", help=overlay)
+    vote = "two nodes with the third vote and this no-quorum-policy, a database and a clone"
+    parser.add_argument("--third-vote", choices=("freeze", "stop"), help=vote)
     promises = "what readiness, plan and doctor promise on twisted clusters, against a failover"
     parser.add_argument("--promises", action="store_true", help=promises)
     parser.add_argument("--jobs", type=int, default=2, help="clusters at a time")
@@ -137,6 +149,13 @@ def main() -> int:
         "--logs", type=Path, metavar="DIR", help="keep each history, and nodes' logs of violations"
     )
     arguments = parser.parse_args()
+    if arguments.third_vote:
+        needed = KINDS[arguments.kind].least_nodes if arguments.kind else TWO_NODES
+        if arguments.promises or max(needed, arguments.nodes or 0) > TWO_NODES:
+            parser.error(
+                "--third-vote plays faults on two nodes. Leave out what needs three, and --promises"
+            )
+        arguments.nodes = TWO_NODES
     # So that a polite end cleans up like Ctrl-C does, and Ctrl-C works in a background job too.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))

@@ -111,6 +111,24 @@ class End:
 
 
 @dataclass(frozen=True)
+class Span:
+    """From when to when something was so on a node; `until` is infinite if it still is."""
+
+    node: str
+    since: float
+    until: float
+
+
+@dataclass(frozen=True)
+class Voting:
+    """Of a cluster with the third vote: its `no-quorum-policy`, and when its database ran where."""
+
+    policy: str
+    copies: tuple[Span, ...]
+    quorate_alone: tuple[Span, ...]
+
+
+@dataclass(frozen=True)
 class Facts:
     """Everything about one round.
 
@@ -148,6 +166,7 @@ class Facts:
     turn: int = 0
     torn: tuple[tuple[float, float], ...] = ()
     others: tuple[Facts, ...] = ()
+    voting: Voting | None = None
 
     @property
     def grants(self) -> tuple[Line, ...]:

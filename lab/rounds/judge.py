@@ -10,6 +10,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterator, Mapping
 
+from lab.rounds import vote_judge
 from lab.rounds.facts import Facts, Line, Move, Operation
 from lab.rounds.story import API_FAULTS, LOGGED_SECONDS, SPEECH_SECONDS, Story
 from spec.histories import NoHistoryError, read
@@ -259,6 +260,9 @@ INVARIANTS: Mapping[str, Invariant] = {
         functions_do_not_fail,
         agents_do_not_end,
         steps_are_specified,
+        vote_judge.one_copy_of_the_service,
+        vote_judge.one_half_is_quorate,
+        vote_judge.healthy_copy_is_left_alone,
     )
 }
 

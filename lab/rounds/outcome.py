@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator
+from math import inf
 from typing import Any
 
 from lab.rounds.facts import Facts
+from lab.rounds.vote_judge import two_copies
 
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
-    """One round, judged. `faults` are as they were put on; times are seconds."""
+    """One round, judged. `faults` are as they were put on; times are seconds.
+
+    `two_copies`: for each time that the database ran twice, its seconds by reason.
+    """
 
     seed: int
     number: int
@@ -27,6 +32,8 @@ class Outcome:
     violations: tuple[str, ...]
     timeline: tuple[str, ...]
     overlay: bool = False
+    third_vote: str = ""
+    two_copies: tuple[dict[str, float], ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -37,7 +44,8 @@ class Outcome:
     def replay(self) -> str:
         """The command that plays this one round again."""
         overlay = " --overlay" if self.overlay else ""
-        arguments = f"--first {self.number} --layout {self.layout}{overlay} --timeline"
+        vote = f" --third-vote {self.third_vote}" if self.third_vote else ""
+        arguments = f"--first {self.number} --layout {self.layout}{overlay}{vote} --timeline"
         return f"make lab-faults SEED={self.seed} ROUNDS=1 ARGS='{arguments}'"
 
 
@@ -60,6 +68,8 @@ def outcome_of(
         violations=violations,
         timeline=tuple(timeline(facts)),
         overlay=facts.plan.overlay,
+        third_vote=facts.voting.policy if facts.voting else "",
+        two_copies=tuple(seconds for _, seconds in two_copies(facts)),
     )
 
 
@@ -73,12 +83,29 @@ def timeline(facts: Facts) -> Iterator[str]:
     lines += [(heard.at, "report", f"{heard.node}: {heard.text}") for heard in facts.heard]
     for one in (facts, *facts.others):
         lines += _of_address(one)
+    lines += _of_the_vote(facts)
     for begin, end in facts.stalls:
         lines.append((begin, "lab", f"the lab itself stands still for {end - begin:.1f} s"))
     for at, error in facts.function_errors:
         lines.append((at, "error", error[:200]))
     for at, mark, text in sorted(set(lines)):
         yield f"{at - facts.began_at:+8.2f} s  {mark:6}  {text}"
+
+
+def _of_the_vote(facts: Facts) -> Iterator[tuple[float, str, str]]:
+    """When the database began and ceased to run on a node, and a node to be quorate alone."""
+    if facts.voting is None:
+        return
+    both = {
+        "runs the database": facts.voting.copies,
+        "is quorate alone": facts.voting.quorate_alone,
+    }
+    for what, spans in both.items():
+        for span in spans:
+            if span.since > facts.began_at:
+                yield span.since, "vote", f"{span.node} {what}"
+            if span.until < inf:
+                yield span.until, "vote", f"{span.node} {what} no longer"
 
 
 def _of_address(facts: Facts) -> Iterator[tuple[float, str, str]]:
@@ -104,7 +131,7 @@ def to_json(outcome: Outcome) -> dict[str, Any]:
 
 def from_json(data: dict[str, Any]) -> Outcome:
     """What `to_json` gave."""
-    lists = {name: tuple(data[name]) for name in ("kinds", "violations", "timeline")}
+    lists = {name: tuple(data[name]) for name in ("kinds", "violations", "timeline", "two_copies")}
     return Outcome(**{**data, **lists})
 
 

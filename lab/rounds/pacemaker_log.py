@@ -51,13 +51,13 @@ def operations(lines: Iterable[str], node: str, resource: str) -> Iterator[Opera
     for line in lines:
         begun, ended = _BEGUN.match(line), _ENDED.match(line)
         if begun and begun["rsc"] == resource:
-            yield Operation(_monotonic(begun["at"]), node, begun["action"], None)
+            yield Operation(monotonic_of(begun["at"]), node, begun["action"], None)
         if ended and ended["rsc"] == resource and not ended["how"].startswith("Cancelled"):
             rc = int(ended["rc"]) if ended["rc"] else NO_RESULT
-            yield Operation(_monotonic(ended["at"]), node, ended["action"], rc)
+            yield Operation(monotonic_of(ended["at"]), node, ended["action"], rc)
 
 
-def _monotonic(text: str) -> float:
+def monotonic_of(text: str) -> float:
     """A line's time as `time.monotonic()`; the year is the one in which it lies nearest to now."""
     now = time.time()
     year = time.localtime(now).tm_year

@@ -34,12 +34,13 @@ else:
 
 @dataclass(frozen=True)
 class Lab:
-    """Where rounds are played."""
+    """Where rounds are played; `third_vote` is the `no-quorum-policy` of a cluster that has it."""
 
     site: Site
     cluster: RealCluster
     aws: EmbeddedAws
     world: World
+    third_vote: str = ""
 
 
 def probe(lab: Lab, node: str, address: str, port: int) -> str:

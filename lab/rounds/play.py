@@ -10,6 +10,7 @@ from collections import Counter
 
 from lab.cluster.protocol import ClusterError
 from lab.real_site import local_of
+from lab.rounds import third_vote
 from lab.rounds.agents import keep_agents_running
 from lab.rounds.facts import End, Facts, Put
 from lab.rounds.injections import INJECTIONS
@@ -86,6 +87,7 @@ def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
         mute=lab.world.own.mute_times(began_at),
         stalls=recorder.stalls.since(began_at),
         resource=first,
+        voting=third_vote.voting(lab, began_at, puts) if lab.third_vote else None,
     )
     for turn, resource in enumerate(others, 1):
         other = _of_another(lab, recorder, look, facts, resource)
@@ -122,6 +124,7 @@ def _of_another(lab: Lab, recorder: Recorder, look: Look, facts: Facts, resource
         ),
         export="",
         others=(),
+        voting=None,
     )
 
 
@@ -186,7 +189,7 @@ class Look:
         marks = tuple(n for n in names if self._lab.site.running_since(n) is not None)
         if len(self.started_on) != 1 or marks != self.started_on:
             return f"it is started on {self.started_on}, the resource agent's mark is on {marks}"
-        return ""
+        return third_vote.not_whole(self._lab, names, *marks) if self._lab.third_vote else ""
 
     def _arbiter(self, dead: frozenset[str]) -> str:
         """What the control plane says, and whether EC2 agrees."""

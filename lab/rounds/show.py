@@ -51,6 +51,16 @@ def table(outcomes: Sequence[Outcome]) -> str:
     return "\n".join([*rows, _row("all", outcomes)])
 
 
+def two_copies(outcomes: Sequence[Outcome]) -> str:
+    """How often and how long the database ran twice, by reason: each excuse is counted."""
+    times = [seconds for outcome in outcomes for seconds in outcome.two_copies]
+    rows = [f"two copies of the database: {len(times)} times"]
+    for why in sorted({why for seconds in times for why in seconds}):
+        mine = [seconds[why] for seconds in times if why in seconds]
+        rows.append(f"  {why:<40}{len(mine):>4} times, {max(mine):4.1f} s at most")
+    return "\n".join(rows)
+
+
 def _row(title: str, outcomes: Sequence[Outcome]) -> str:
     whole = [outcome.whole_seconds for outcome in outcomes]
     moves = sum(outcome.moves for outcome in outcomes)

@@ -1,7 +1,7 @@
 """Plays rounds on one real cluster, in an enclosure of its own, and tells of each as it ends.
 
-`python -m lab.rounds.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY [LOGS]`: outcomes
-go to the descriptor, a line of JSON each.
+`python -m lab.rounds.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY VOTE [LOGS]`:
+outcomes go to the descriptor, a line of JSON each.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from lab.rounds.plan import draw
 from lab.rounds.play import NotCalmError, play
 from lab.rounds.recorder import Recorder
 from lab.site import VIP
+from lab.vote.site import QUORUM, add_services, count_on_the_vote
 
 TOKEN_MS = 1000
 _MOST_CLUSTERS = 4
@@ -34,25 +35,39 @@ _MOST_CLUSTERS = 4
 
 @contextlib.contextmanager
 def lab_of(
-    size: int, layout: Layout = LAYOUTS["classic"], *, overlay: bool = False
+    size: int, layout: Layout = LAYOUTS["classic"], *, overlay: bool = False, third_vote: str = ""
 ) -> Iterator[tuple[Lab, Recorder]]:
     """A fresh cluster with the product installed, and what records it.
 
-    `overlay`: it has an overlay address beside its Elastic IP.
+    `overlay`: it has an overlay address beside its Elastic IP. `third_vote`: it has the third vote
+    with this `no-quorum-policy`, a fake database and a clone.
     """
     overlays = {"vip": VIP} if overlay else None
-    with real_cluster(size, token_ms=TOKEN_MS, layout=layout, overlays=overlays) as place:
-        lab = Lab(install(place), place.cluster, place.aws, place.world)
+    quorum = QUORUM if third_vote else ""
+    with real_cluster(
+        size, token_ms=TOKEN_MS, quorum=quorum, layout=layout, overlays=overlays
+    ) as place:
+        lab = Lab(install(place), place.cluster, place.aws, place.world, third_vote)
+        if third_vote:
+            count_on_the_vote(place.cluster, third_vote)
+            add_services(place.cluster, "service" if len(place.world.resources) > 1 else "eip")
         yield lab, Recorder(lab)
 
 
 def rounds(
-    size: int, seed: int, numbers: list[int], layout: Layout, logs: Path | None, *, overlay: bool
+    size: int,
+    seed: int,
+    numbers: list[int],
+    layout: Layout,
+    logs: Path | None,
+    *,
+    overlay: bool,
+    third_vote: str,
 ) -> Iterator[Outcome]:
     """Plays these rounds in order; a lab that is spoiled is replaced by a new one."""
     left = list(numbers)
     for _ in range(_MOST_CLUSTERS):
-        with lab_of(size, layout, overlay=overlay) as (lab, recorder):
+        with lab_of(size, layout, overlay=overlay, third_vote=third_vote) as (lab, recorder):
             while left:
                 plan, began = draw(seed, left[0], overlay=overlay), time.monotonic()
                 try:
@@ -78,11 +93,17 @@ def rounds(
 
 def main() -> int:
     """Reads the command line, plays and tells."""
-    size, seed, numbers, descriptor, name, seconds, overlay, *rest = sys.argv[1:]
+    size, seed, numbers, descriptor, name, seconds, overlay, vote, *rest = sys.argv[1:]
     layout = dataclasses.replace(LAYOUTS[name], new_address_seconds=float(seconds))
     logs = Path(rest[0]) if rest else None
     played = rounds(
-        int(size), int(seed), json.loads(numbers), layout, logs, overlay=overlay == "overlay"
+        int(size),
+        int(seed),
+        json.loads(numbers),
+        layout,
+        logs,
+        overlay=overlay == "overlay",
+        third_vote=vote,
     )
     with os.fdopen(int(descriptor), "w", buffering=1) as told:
         try:

@@ -6,6 +6,7 @@ import dataclasses
 import json
 import shutil
 from collections.abc import Sequence
+from math import inf
 from typing import Any
 
 import builders
@@ -16,7 +17,8 @@ from eip_arbiter.decision.snapshot import Phase
 from needs import needed
 
 from lab.embedded.ways import Mute
-from lab.rounds.facts import End, Facts, Line, Move, Operation, Put
+from lab.rounds import show
+from lab.rounds.facts import End, Facts, Line, Move, Operation, Put, Span, Voting
 from lab.rounds.judge import INVARIANTS, judge
 from lab.rounds.outcome import from_json, outcome_of, timeline, to_json
 from lab.rounds.plan import Fault, Plan
@@ -116,8 +118,35 @@ def healed(refused_at: float, *more: Put) -> Facts:
     return calm(cut, *more, operations=(began, ended), others=(other,))
 
 
+def voted(
+    facts: Facts,
+    n1_until: float = inf,
+    n2_since: float | None = None,
+    policy: str = "freeze",
+    alone: Sequence[str] = ("n2",),
+) -> Facts:
+    """The same round with the third vote: when the database ran, and who was quorate alone."""
+    copies = [Span("n1", 0.0, BEGAN + n1_until)]
+    copies += [] if n2_since is None else [Span("n2", BEGAN + n2_since, inf)]
+    quorate = tuple(Span(node, BEGAN + 2.5, BEGAN + 20) for node in alone)
+    ended = dataclasses.replace(facts.end, seconds=20.0)
+    return dataclasses.replace(facts, end=ended, voting=Voting(policy, tuple(copies), quorate))
+
+
+CUT = put("partition", "n2", 0, 20)
+UNHEARD = put("aws_blackhole", "n1", 0, 14)
 POWER_LOSS = put("power_loss", "n1", 0, 8)
 GOOD = {
+    "a cut in which the holder gets the vote": voted(calm(CUT), alone=["n1"]),
+    "a cut in which nobody gets an answer": voted(calm(CUT, UNHEARD), alone=[]),
+    "the same, where the policy stops all": voted(calm(CUT, UNHEARD), 4, None, "stop", []),
+    "two copies until the loser has stopped": voted(takeover(CUT, UNHEARD), 8, 3, "stop"),
+    "two copies until the old one has an answer": voted(takeover(CUT, UNHEARD), 18, 3),
+    "two copies while the old one's agent hangs": voted(
+        takeover(CUT, put("freeze_agent", "n1", 0, 14)), 18, 3
+    ),
+    "two copies until a frozen node has joined": voted(takeover(put("freeze", "n1", 0, 12)), 20, 3),
+    "two copies while Corosync is dead": voted(takeover(put("kill_corosync", "n1", 0, 12)), 20, 3),
     "a power loss that n2 takes over": takeover(POWER_LOSS),
     "a freeze that n2 takes over": takeover(put("freeze", "n1", 0, 8)),
     "a partition that moves nothing": calm(put("partition", "n1", 0, 8)),
@@ -158,7 +187,34 @@ GOOD = {
         put("aws_errors", "", 0, 8), function_errors=((BEGAN + 2, "Arbitrate: no"),)
     ),
 }
+TWICE = "one_copy_of_the_service"
 BAD = {
+    "two copies in a cut": (TWICE, voted(takeover(CUT), 10, 3)),
+    "two copies to the end": (TWICE, voted(takeover(put("partition", "n2", 0, 5)), inf, 3)),
+    "two copies long after AWS is back": (
+        TWICE,
+        voted(takeover(CUT, put("aws_blackhole", "n1", 0, 5)), 12, 3),
+    ),
+    "two copies where the policy stops all": (TWICE, voted(takeover(CUT, UNHEARD), 14, 3, "stop")),
+    "two copies while only the new one has no answer": (
+        TWICE,
+        voted(takeover(CUT, put("aws_blackhole", "n2", 0, 14)), 14, 3),
+    ),
+    "two copies without AWS in a whole ring": (TWICE, voted(takeover(UNHEARD), 14, 3)),
+    "two copies long after a thaw": (TWICE, voted(takeover(put("freeze", "n1", 0, 5)), 18, 3)),
+    "two quorate halves": ("one_half_is_quorate", voted(calm(CUT), alone=["n1", "n2"])),
+    "a database that stops for want of an answer": (
+        "healthy_copy_is_left_alone",
+        voted(calm(CUT, UNHEARD), 4, alone=[]),
+    ),
+    "a database that the heal stops": (
+        "healthy_copy_is_left_alone",
+        voted(calm(CUT), 22, None, "stop", ["n1"]),
+    ),
+    "a second copy next to a holder that is heard": (
+        "healthy_copy_is_left_alone",
+        voted(calm(put("partition", "n2", 0, 4)), inf, 3),
+    ),
     "a start that was refused long before the heal": ("healthy_service_is_left_alone", healed(1.0)),
     "a history that the specification does not allow": (
         "steps_are_specified",
@@ -390,6 +446,17 @@ def test_who_lost_its_way_to_aws_by_a_move_is_excused_for_as_long_as_it_was_gone
 
 def test_every_invariant_is_seen_to_be_violated() -> None:
     assert {invariant for invariant, _ in BAD.values()} == set(INVARIANTS)
+
+
+def test_the_summary_counts_each_excuse_for_two_copies() -> None:
+    outcome = outcome_of(voted(takeover(CUT, UNHEARD), 18, 3), (), 12.0)
+    assert from_json(json.loads(json.dumps(to_json(outcome)))) == outcome
+    assert [" ".join(row.split()) for row in show.two_copies([outcome] * 2).splitlines()] == [
+        "two copies of the database: 2 times",
+        "cut off, and no answer from AWS 2 times, 11.2 s at most",
+        "the loser learns it and stops 2 times, 3.8 s at most",
+    ]
+    assert "--third-vote freeze" in outcome.replay
 
 
 def test_the_timeline_tells_everything_in_the_order_of_time() -> None:

@@ -1,0 +1,107 @@
+"""The invariants of a cluster with the third vote: one quorate half, one copy of the database."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from lab.rounds.facts import Facts, Span
+from lab.rounds.story import LOGGED_SECONDS, Story
+
+LEARN_SECONDS = 6.0
+"""The loser learns that it lost (Corosync waits 3 s for a vote), elects a DC and stops its copy."""
+
+REJOIN_SECONDS = 6.0
+"""After a fault Pacemaker finds the second copy only when it has joined the nodes and probed."""
+
+LEARNING = "the loser learns it and stops"
+_CANNOT_STOP = {
+    "freeze": "a machine is frozen",
+    "kill_corosync": "Corosync or Pacemaker was killed",
+    "kill_pacemaker": "Corosync or Pacemaker was killed",
+}
+_NO_AGENT, _NO_AWS = "cut off, and its agent is dead or hung", "cut off, and no answer from AWS"
+_NO_ANSWER = {
+    **dict.fromkeys(("kill_agent", "freeze_agent"), _NO_AGENT),
+    **dict.fromkeys(("aws_unreachable", "aws_refused", "aws_blackhole", "aws_away"), _NO_AWS),
+    **dict.fromkeys(("aws_errors", "aws_throttles"), _NO_AWS),
+}
+
+
+def two_copies(facts: Facts) -> Iterator[tuple[float, dict[str, float]]]:
+    """Each time that the database ran twice: since when, and for how many seconds by reason."""
+    for older, begin, end in _at_once(facts, facts.voting.copies if facts.voting else ()):
+        excuses = list(_excuses(facts, older))
+        edges = {at for _, since, until in excuses for at in (since, until) if begin < at < end}
+        seconds: dict[str, float] = defaultdict(float)
+        for left, right in itertools.pairwise(sorted({begin, *edges, end})):
+            reasons = (why for why, since, until in excuses if since <= left and right <= until)
+            seconds[next(reasons, LEARNING)] += right - left
+        yield begin, dict(seconds)
+
+
+def _excuses(facts: Facts, older: str) -> Iterator[tuple[str, float, float]]:
+    """Why two copies must be, from and to. Each ends with its fault, or with the join after it."""
+    for put in facts.puts:
+        if put.kind_name in _CANNOT_STOP:
+            yield _CANNOT_STOP[put.kind_name], put.put_at, put.lifted_at
+    if facts.voting and facts.voting.policy == "freeze":
+        # A node that gets no answer keeps what it runs. In a whole ring Pacemaker needs none.
+        unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == older] + [
+            (_NO_ANSWER[put.kind_name], put.put_at, put.lifted_at)
+            for put in facts.puts
+            if put.kind_name in _NO_ANSWER and put.hits(older)
+        ]
+        for (why, since, until), cut in itertools.product(unanswered, facts.puts):
+            if cut.kind.divides:
+                yield why, max(since, cut.put_at), min(until, cut.lifted_at)
+    for cut in facts.puts:
+        if cut.kind.divides:
+            yield "Pacemaker joins the nodes again", cut.lifted_at, cut.lifted_at + REJOIN_SECONDS
+    yield from (("the lab stood still", *stall) for stall in facts.stalls)
+
+
+def _at_once(facts: Facts, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
+    """When something was so on both nodes: on which one first, from and to."""
+    over = max((put.lifted_at for put in facts.puts), default=facts.began_at) + facts.end.seconds
+    for first, second in itertools.combinations(sorted(spans, key=lambda span: span.since), 2):
+        end = min(first.until, second.until, over)
+        if second.since < end:
+            yield first.node, second.since, end
+
+
+def one_copy_of_the_service(story: Story) -> Iterator[str]:
+    """The database runs twice no longer than the loser needs to learn it and stop."""
+    for begin, seconds in two_copies(story.facts):
+        if seconds.get(LEARNING, 0.0) > LEARN_SECONDS:
+            yield (
+                f"two copies from {begin - story.facts.began_at:+.2f} s on, for "
+                f"{seconds[LEARNING]:.1f} s that no fault excuses"
+            )
+
+
+def one_half_is_quorate(story: Story) -> Iterator[str]:
+    """Never are both nodes quorate, each without the other."""
+    facts = story.facts
+    for _, begin, end in _at_once(facts, facts.voting.quorate_alone if facts.voting else ()):
+        if end - begin > LOGGED_SECONDS:
+            yield f"both were, from {begin - facts.began_at:+.2f} s on for {end - begin:.1f} s"
+
+
+def healthy_copy_is_left_alone(story: Story) -> Iterator[str]:
+    """Where no fault is a reason, the database neither stops nor starts a second time.
+
+    With `freeze` it is no reason that the holder gets no answer, unless the other got the vote.
+    """
+    facts, voting = story.facts, story.facts.voting
+    if voting is None or any(p.kind.ends_service and p.hits(facts.holder) for p in facts.puts):
+        return
+    outvoted = [span.since for span in voting.quorate_alone if span.node != facts.holder]
+    for copy in voting.copies:
+        what, at = (
+            ("started", copy.since) if copy.since > facts.began_at else ("stopped", copy.until)
+        )
+        may = voting.policy == "stop" or any(since <= at + LOGGED_SECONDS for since in outvoted)
+        if at != float("inf") and not (may and story.disturbers()):
+            yield f"the database {what} on {copy.node} at {at - facts.began_at:+.2f} s"
