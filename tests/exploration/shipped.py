@@ -210,6 +210,9 @@ class _Ports:
     ) -> Committed:
         raise UnaskedError(snapshot, until_ms, line, said)
 
+    def vote(self, snapshot: Snapshot, count: Any, line: HistoryEntry | None) -> Committed:
+        raise UnaskedError(snapshot, count, line)
+
     def record_report(self, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> Any:
         raise UnaskedError(report, received_at_ms, late_ms)
 

@@ -26,6 +26,7 @@ from eip_arbiter.decision.snapshot import (
     Snapshot,
     overtaken_by,
 )
+from eip_arbiter.decision.votes import Count
 from eip_arbiter.ports import (
     NOTHING_SAID,
     Committed,
@@ -250,6 +251,17 @@ class MemoryStore:
             return self._lost(snapshot, holds=paused, line=line)
         new = replace(now, paused_until_ms=until_ms, paused_by=said.by)
         return self._put(replace(new, pause_replaced=said.replaced), line)
+
+    def vote(
+        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
+    ) -> Committed | LostRace:
+        """Writes who has the third vote, if the version and the reports still hold."""
+        now = self._clusters.get(snapshot.cluster_id)
+        if now is None or not self.may_commit(now, snapshot, count.rested_on):
+            return self._lost(
+                snapshot, holds=now is not None and now.votes == count.votes, line=line
+            )
+        return self._put(replace(now, votes=count.votes), line)
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Adds a line; a repeated step keeps its first one."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
+from eip_arbiter.decision.votes import Count
 from eip_arbiter.ports import (
     NOT_FREE,
     NOTHING_SAID,
@@ -206,6 +207,12 @@ class Ports(_Steps):
     ) -> Committed | LostRace:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.pause(snapshot, until_ms, line, said))
+
+    def vote(
+        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
+    ) -> Committed | LostRace:
+        """Passed on."""
+        return self._dynamodb(lambda: self._region.store.vote(snapshot, count, line))
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Passed on."""

@@ -29,7 +29,7 @@ from eip_agent.settings import DEFAULT_PATH, Settings, SettingsError, load_setti
 
 EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70
 _M_ARENA_MAX = -8  # as in malloc.h
-_STACK_BYTES = 512 * 1024
+_STACK_BYTES = 2 * 1024 * 1024  # votequorum_dispatch takes 1 MB; what is not used takes no memory
 _PAT_SECONDS, _LOOK_UP_SECONDS = 1.0, 0.25
 Result = TypeVar("Result")
 

@@ -28,6 +28,7 @@ from eip_agent.observe.health import Health
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.observe.outlook import Outlook
 from eip_agent.observe.probes import has_left
+from eip_agent.observe.quorum import configured_nodes
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
@@ -62,7 +63,7 @@ class Agent:
         self._settings = settings = _located(settings, identity)
         run_dir = os.path.dirname(settings.socket)
         _make(run_dir, settings.state_dir)
-        self._clock = Clock()
+        self._clock, self._say = Clock(), say
         keyring = Keyring(metadata, fixed, self._clock)
         try:
             keyring.refresh()
@@ -114,6 +115,7 @@ class Agent:
         """
         board, watchers = self._board, self._watchers
         self._keeper.recall()
+        self._start_voting()
         # The links come before Pacemaker too: without them nothing tells that Corosync is gone.
         for look in (
             watchers.watch_links,
@@ -167,7 +169,16 @@ class Agent:
         if status is not None:
             self._watchers.state.take_answer(status, began)
 
+    def _start_voting(self) -> None:
+        """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
+        if self._board.glance().ballot is None and configured_nodes():
+            from eip_agent.report.voter import Voter  # noqa: PLC0415
+
+            voter = Voter(self._board, self._settings, self._reporter, self._say)
+            threading.Thread(target=voter.run, daemon=True).start()
+
     def _follow_up(self) -> float:
+        self._start_voting()
         s = self._board.sight()
         self._clean_up.step(s)
         with self._board.changed:

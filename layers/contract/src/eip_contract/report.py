@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Problems
+from eip_contract.vote import Ballot
 
 _T = TypeVar("_T")
 
@@ -149,6 +150,7 @@ class NodeReport:
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
     left: bool = False
+    ballot: Ballot | None = None
 
     @property
     def raises_alarm(self) -> bool:
@@ -181,6 +183,7 @@ class NodeReport:
             **({"peers": list(self.peers)} if self.peers else {}),
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
             **({"left": True} if self.left else {}),
+            **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
 
 
@@ -222,6 +225,7 @@ def parse_report(detail: Any) -> NodeReport:
         peers=p.texts("peers", detail.get("peers", []), INSTANCE_ID, MAX_NODES),
         corosync_cluster="" if corosync is None else p.text("corosync_cluster", corosync, NAME),
         left=p.flag("left", detail.get("left", False)),
+        ballot=Ballot.read(p, detail["ballot"]) if "ballot" in detail else None,
     )
     for resource in report.awaiting:
         if resource not in report.resources:

@@ -14,6 +14,7 @@ from typing import Any
 from eip_contract import answer as reasons
 from eip_contract.answer import Answer
 from eip_contract.fields import MAX_COUNTER
+from eip_contract.vote import Vote
 
 STATE_SORT_KEY = "state"
 WATCH_SORT_KEY, FOUND = "watch", "found"
@@ -24,7 +25,7 @@ VERSION = "v"
 MEMBERS = "m"
 REPORTS = "r"
 ADDRESSES = "a"
-PAUSED_UNTIL = "pu"
+PAUSED_UNTIL, VOTES = "pu", "vo"
 TABLE_ID = "id"
 """Made once with the item: terms are compared only under one id, since a new table begins anew."""
 
@@ -51,7 +52,7 @@ NOFAILOVER = "x"
 INCARNATION = "i"
 SEQ = "s"
 LATE = "l"
-NODE_NAME = "n"
+NODE_NAME, BALLOT = "n", "b"
 
 # Of an address.
 ALLOCATION = "al"
@@ -65,7 +66,6 @@ NO_PRIVATE_IP = -1
 
 KIND = "kd"
 """How AWS has the address; not there of an Elastic IP."""
-
 
 ORDER = "o"
 ANSWERS = "an"
@@ -123,8 +123,8 @@ class ClusterStatus:
     instance and private address those that are none of the cluster's, as EC2 said last;
     `endangered` are by instance those of them that an address of the cluster would throw off.
     `private_ips` are by instance those of the interface that gets addresses, which is in
-    `interface_ids`; `wrong_tags` says which of its tags cannot be taken as they are. `item`
-    is what all this was read from.
+    `interface_ids`; `wrong_tags` says which of its tags cannot be taken as they are. `voters`
+    are known to take part in the third vote. `item` is what all this was read from.
     """
 
     version: int
@@ -142,6 +142,8 @@ class ClusterStatus:
     nofailover: frozenset[str] = frozenset()
     takes_any: frozenset[str] = frozenset()
     interface_ids: Mapping[str, str] = field(default_factory=dict)
+    votes: Mapping[str, Vote] = field(default_factory=dict)
+    voters: frozenset[str] = frozenset()
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
     def answer(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Answer | None:
@@ -252,6 +254,10 @@ def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
             i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(MEMBERS, {}).items()
         },
         endangered=_endangered(plain),
+        votes={
+            i: Vote(_text(v[0]), *map(_number, v[1:4])) for i, v in plain.get(VOTES, {}).items()
+        },
+        voters=frozenset(i for i, raw in reports.items() if BALLOT in raw and plain[ADDRESSES]),
         wrong_tags={i: _text(raw.get(WRONG_TAGS, "")) for i, raw in plain.get(MEMBERS, {}).items()},
         nofailover=frozenset(i for i, raw in plain.get(MEMBERS, {}).items() if raw.get(NOFAILOVER)),
         takes_any=frozenset(i for i, raw in plain.get(MEMBERS, {}).items() if raw.get(TAKES_ANY)),

@@ -17,6 +17,7 @@ from eip_contract.report import NodeReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
+from eip_arbiter.decision.votes import Count
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,12 @@ class Store(Protocol):
 
     def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
         """Writes who belongs to the cluster, if the version still holds."""
+        ...
+
+    def vote(
+        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
+    ) -> Committed | LostRace:
+        """Writes who has the third vote, if the version and the reports still hold."""
         ...
 
     def readdress(

@@ -61,7 +61,7 @@ class Outlook:
         self._text = self._shown = ""
         self._holders: dict[str, str] = {}
         self._votes: tuple[object, ...] = ()
-        self._votes_at = NEVER
+        self._votes_at, self._casts = NEVER, False
         self._version: list[str] = []
         self._version_at = NEVER
         self._at_least_every = _AT_LEAST_EVERY_SECONDS
@@ -90,9 +90,10 @@ class Outlook:
         return _LOOK_SECONDS if now - self._changed_at < SETTLING_SECONDS else _CALM_SECONDS
 
     def _look_at_votes(self, now: float) -> None:
-        if now - self._votes_at < _VOTES_SECONDS:
+        casts = self._board.glance().casts
+        if now - self._votes_at < _VOTES_SECONDS and casts == self._casts:
             return
-        self._votes_at = now
+        self._votes_at, self._casts = now, casts
         found = votes(ended(self._quorumtool, COMMAND_SECONDS).output)
         if found and found != self._votes:
             self._changed_at = now if self._votes else self._changed_at

@@ -17,8 +17,7 @@ from eip_agent.remember.sight import NEVER, PacemakerView
 from eip_agent.settings import Settings
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
-MODEL, OUTVOTED = "eip_arbiter", "eip-arbiter-outvoted"
-"""The third vote as a quorum device, and the attribute of a node that was refused it."""
+MODEL = "eip_arbiter"
 _AGAIN_SECONDS = 300.0
 
 _ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
@@ -33,6 +32,15 @@ def third_vote_nodes(conf: str) -> int:
     """For how many nodes the text of corosync.conf asks for the third vote; 0 if it does not."""
     is_on = re.search(rf"^\s*model:\s*{MODEL}\s*$", conf, re.MULTILINE)
     return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_on else 0
+
+
+def configured_nodes() -> int:
+    """The same of this node's file, which need not be there."""
+    try:
+        with open(COROSYNC_CONF, encoding="utf-8", errors="replace") as file:
+            return third_vote_nodes(file.read())
+    except OSError:
+        return 0
 
 
 def votes(quorumtool: str) -> tuple[object, ...]:

@@ -25,7 +25,7 @@ from eip_agent.observe.probes import Probes
 from eip_agent.observe.quorum import QuorumMode
 from eip_agent.observe.state import State
 from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, PacemakerView, Sight, Word
+from eip_agent.remember.sight import NEVER, OPEN, PacemakerView, Sight, Word
 from eip_agent.settings import Settings
 
 _STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
@@ -195,6 +195,8 @@ class Watchers:
                     seen = dataclasses.replace(seen, state="unknown")
                 self._board.know(pacemaker=seen, links=links, corosync_gone=gone)
             self._board.observer_wake.set()
+            if s.ballot:
+                self._board.status_wake.set()  # or a calm node would take itself for unheard
         return self._settings.link_seconds
 
     def _read_links(
@@ -225,7 +227,7 @@ class Watchers:
         else:
             self._board.reading.succeeded()
             self.state.take(status, began)
-        if _starting(self._board.sight()):
+        if _starting(s := self._board.sight()) or s.vote == OPEN:
             return _STATUS_STARTING_SECONDS
         # What an order had Pacemaker do is taken back once it is over.
         ordered = self._board.glance().orders

@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from eip_contract.answer import Answer
 from eip_contract.fields import NAME
 from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.vote import Ballot
 
 NEVER = float("-inf")
+OPEN = "open"
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,7 @@ class PacemakerView:
     promotable: frozenset[str] = frozenset()
     instances: tuple[str, ...] = ()
     heard: frozenset[str] = frozenset()
+    outvoted: bool = False
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
@@ -137,6 +140,7 @@ class Sight:
     `unregistered_since`: since when the state, as far as it could be
     read, does not have this instance, None while it does. `publish_trouble` and `status_trouble`
     are empty while the control plane answers, `pacemaker_trouble` while Pacemaker does.
+    `ballot`, `vote` (the arbiter's word, or `OPEN`) and `casts` are the third vote at `voted_at`.
     """
 
     node_name: str
@@ -170,6 +174,10 @@ class Sight:
     pacemaker_trouble: str = ""
     publish_trouble: str = ""
     status_trouble: str = ""
+    ballot: Ballot | None = None
+    vote: str = ""
+    casts: bool = False
+    voted_at: float = NEVER
 
     def address(self, resource: str) -> AddressStatus | None:
         """What the control plane last said of a resource's address."""

@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from eip_contract.fields import NAME
 from eip_contract.report import NodeReport, ResourceState
 from eip_contract.state_item import SETTLED, AddressStatus
+from eip_contract.vote import DEVICE_TIMEOUT_MS, Ballot
 
 from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it
-from eip_agent.remember.sight import Sight
+from eip_agent.remember.sight import NEVER, OPEN, Sight
 from eip_agent.settings import Settings
 
 URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
@@ -73,9 +74,9 @@ def cadence_seconds(
 
     `pending_seconds` is for how long the youngest of the pending claims has stood as it is.
     """
-    if pending and pending_seconds < URGENT_SECONDS:
+    if s.vote == OPEN or (pending and pending_seconds < URGENT_SECONDS):
         return settings.claim_seconds
-    if pending and pending_seconds < PRESSING_SECONDS:
+    if _needs_answer(s) or (pending and pending_seconds < PRESSING_SECONDS):
         return settings.alert_seconds
     addresses = s.status.addresses.values() if s.status else ()
     mine = [address for address in addresses if address.holder == s.instance_id]
@@ -95,7 +96,23 @@ def is_urgent(s: Sight, report: NodeReport) -> bool:
         each.holder == s.instance_id and (each.is_contested or each.phase != SETTLED)
         for each in addresses
     )
-    return report.raises_alarm or report.cause == "release" or contested
+    return report.raises_alarm or report.cause == "release" or contested or _needs_answer(s)
+
+
+def ballot(s: Sight) -> Ballot | None:
+    """What the quorum device says; nothing once Corosync has stopped counting a silent one."""
+    return s.ballot if not s.ballot or s.now - s.voted_at < DEVICE_TIMEOUT_MS / 1000 else Ballot()
+
+
+def _needs_answer(s: Sight) -> bool:
+    said = ballot(s)
+    return said is not None and said.asks and not said.keeps
+
+
+def is_heard(s: Sight, settings: Settings) -> bool:
+    """Whether this node's reports have lately been seen to arrive in the state."""
+    echo_seconds = settings.calm_seconds + DELIVERY_SECONDS + settings.status_seconds
+    return s.now - s.advanced_at.get(s.instance_id, NEVER) < echo_seconds
 
 
 def is_unheard(s: Sight, report: NodeReport, taken_at: float) -> bool:
@@ -157,6 +174,7 @@ def news(report: NodeReport) -> tuple[object, ...]:
         report.public_ips,
         report.order,
         report.peers,
+        report.ballot,
         report.next_report_within_ms,
     )
 

@@ -1,4 +1,4 @@
-"""Tells the other nodes which instance this is, and whether the arbiter hears it.
+"""Tells the other nodes which instance this is, whether the arbiter hears it, and if it lost.
 
 A transient node attribute travels as far as Corosync's membership does, and is in no image.
 """
@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from syslog import LOG_WARNING
 
+from eip_contract.vote import REFUSED
+
 from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import is_seen_now
-from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, UNHEARD
+from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, OUTVOTED, UNHEARD
 from eip_agent.remember.sight import NEVER, Sight
-from eip_agent.report.contents import DELIVERY_SECONDS
+from eip_agent.report.contents import is_heard
 from eip_agent.settings import Settings
 
 _AGAIN_SECONDS = 30.0
@@ -21,19 +23,24 @@ class Introduction:
     """Sets the attribute whenever Pacemaker does not show it."""
 
     def __init__(self, settings: Settings, attrd_updater: Run, say: Say) -> None:
-        self._run, self._say = attrd_updater, say
-        self._echo_seconds = settings.calm_seconds + DELIVERY_SECONDS + settings.status_seconds
+        self._settings, self._run, self._say = settings, attrd_updater, say
+        self._outvoted = False
         self._tried_at, self._trouble = NEVER, ""
 
     def step(self, s: Sight) -> None:
         """One look."""
-        is_heard = s.now - s.advanced_at.get(s.instance_id, NEVER) < self._echo_seconds
+        # `freeze` stops nothing, so a constraint does, once the other half is known to go on.
+        lost = s.vote == REFUSED
+        if {self._outvoted, s.pacemaker.outvoted} != {lost}:
+            self._outvoted, value = lost, "true" if lost else f"false@{s.now:.0f}"
+            self._run(["--name", OUTVOTED, "--update", value])
+        heard = is_heard(s, self._settings)
         shown = s.instance_id in s.pacemaker.instances, s.node_name in s.pacemaker.heard
-        if not is_seen_now(s) or shown == (True, is_heard):
+        if not is_seen_now(s) or shown == (True, heard):
             self._tried_at = NEVER
         elif s.now - self._tried_at >= _AGAIN_SECONDS:
             # Pacemaker writes only a value that is new, even if a join has lost the old one.
-            value = f"{s.instance_id}@{s.now:.0f}{'' if is_heard else UNHEARD}"
+            value = f"{s.instance_id}@{s.now:.0f}{'' if heard else UNHEARD}"
             self._tried_at, before = s.now, self._trouble
             self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
             if self._trouble and not before:

@@ -19,7 +19,7 @@ from eip_arbiter.arbitrate.lookups import Lookups, NotTaggedError
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.arbitrate.settling import Settler
-from eip_arbiter.decision import decide, members
+from eip_arbiter.decision import decide, members, votes
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
@@ -206,6 +206,7 @@ class Arbiter:
         that whoever committed them did not live to tell are told here.
         """
         try:
+            snapshot = self._vote(snapshot)
             for resource in list(snapshot.addresses):
                 if resource not in snapshot.addresses:
                     continue  # EC2's tags have renamed it meanwhile.
@@ -217,6 +218,20 @@ class Arbiter:
         return self.outbox.tell(
             snapshot, [line for line in snapshot.waiting if line.at_ms < left_ms]
         )
+
+    def _vote(self, snapshot: Snapshot) -> Snapshot:
+        """Decides the third vote first: Corosync waits for it, and the addresses follow it."""
+        count = votes.count(snapshot, self.policy, now := self.clock())
+        if count is None:
+            return snapshot
+        said = count.sentence
+        line = narrating.line(snapshot, None, now, f"vote: {said}") if said else None
+        outcome = self.store.vote(snapshot, count, line)
+        if not isinstance(outcome, Committed):
+            return snapshot
+        if said:
+            self.telemetry.decided("vote", said, cluster=snapshot.cluster_id)
+        return self.outbox.tell(outcome.snapshot, outcome.snapshot.waiting)
 
     @property
     def outbox(self) -> Outbox:

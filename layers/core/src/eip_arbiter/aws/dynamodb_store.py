@@ -28,6 +28,7 @@ from eip_arbiter.decision.snapshot import (
     Snapshot,
     overtaken_by,
 )
+from eip_arbiter.decision.votes import Count
 from eip_arbiter.ports import (
     NOTHING_SAID,
     Committed,
@@ -148,6 +149,16 @@ class DynamoDbStore(StateTable):
         change.values[":who"] = record
         update = f"SET {shape.WHO} = :who, {change.sets}"
         return self._changed(change, update, lambda item: item.get(shape.WHO) == record)
+
+    def vote(
+        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
+    ) -> Committed | LostRace:
+        """One UpdateItem, conditional on the version and on every report that counted."""
+        change, record = Change(snapshot, line), shape.VOTES.write(count.votes)
+        change.values[":votes"] = record
+        change.rest_on(count.rested_on)
+        update = f"SET {key.VOTES} = :votes, {change.sets}"
+        return self._changed(change, update, lambda item: item.get(key.VOTES) == record)
 
     def readdress(
         self, snapshot: Snapshot, addresses: Mapping[str, Address]

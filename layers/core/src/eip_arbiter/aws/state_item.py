@@ -12,6 +12,7 @@ from typing import Any
 from eip_contract import state_item as key
 from eip_contract.answer import Answer
 from eip_contract.report import OrderProgress, ResourceState
+from eip_contract.vote import Ballot, Vote
 
 from eip_arbiter.aws.codec import Codec, Key
 from eip_arbiter.decision.last_report import LastReport
@@ -41,7 +42,7 @@ def _from_progress(order: OrderProgress) -> list[str]:
     return [order.id, order.state, *([order.detail] if order.state == "failed" else [])]
 
 
-def _by_instance(name: str, of: type[Answer | Taken]) -> Key:
+def _by_instance(name: str, of: type[Answer | Taken | Vote]) -> Key:
     return Key(
         name,
         lambda raw: {instance: of(*fields) for instance, fields in raw.items()},
@@ -78,6 +79,7 @@ _REPORT = Codec(
     failing="f",
     public_ips="ips",
     left="lf",
+    ballot=Key(key.BALLOT, lambda raw: Ballot(*raw)),
     order=Key("o", lambda raw: OrderProgress(*raw), _from_progress),
 )
 _ORDER = Codec(
@@ -124,6 +126,7 @@ EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
 LINE = Codec(HistoryEntry, at_ms="at", resource="r", term="t", kind="k", sentence="s", evidence="e")
 _FORMER = Codec(FormerReport, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
 MEMBERSHIP = Codec(Membership, members="m", joining="j", strangers="s")
+VOTES = _by_instance(key.VOTES, Vote)
 _CLUSTER = Codec(
     Snapshot,
     version=key.VERSION,
@@ -132,6 +135,7 @@ _CLUSTER = Codec(
     paused_by=PAUSED_BY,
     pause_replaced=PAUSE_REPLACED,
     membership=Key(WHO, MEMBERSHIP.read),
+    votes=VOTES,
 )
 
 
@@ -180,6 +184,7 @@ def from_snapshot(snapshot: Snapshot) -> dict[str, Any]:
         key.REPORTS: {n.instance_id: from_report(n.report) for n in nodes if n.report},
         key.ADDRESSES: {name: ADDRESS.write(a) for name, a in snapshot.addresses.items()},
         key.FORMER: from_former(snapshot.former),
+        **({key.VOTES: VOTES.write(snapshot.votes)} if snapshot.votes else {}),
     }
 
 

@@ -112,7 +112,7 @@ class Case:
             return "has never met a member of the cluster"
         if self._is_joining(node) and any(map(self._could_vouch, self.snapshot.own.values())):
             return "says that it has met a member, which no member confirms"
-        lacks = node.lacks(self.address.private_ip_index)
+        lacks = node.lacks(self.address.private_ip_index) or claims.outvoted(self.snapshot, node)
         in_use = claims.in_use(self.snapshot, self.address, self.now_ms)
         return "is tagged nofailover" if node.nofailover else lacks or in_use
 

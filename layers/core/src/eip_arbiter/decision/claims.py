@@ -155,6 +155,12 @@ def in_use(snapshot: Snapshot, address: Address, now_ms: int) -> str | None:
     return None
 
 
+def outvoted(snapshot: Snapshot, node: Node) -> str | None:
+    """That another node has the third vote, and so is the only one to get an address; or None."""
+    voter = snapshot.nodes.get(snapshot.voter, node)
+    return None if voter is node else f"is cut off from {voter.name}, which has the third vote"
+
+
 def lost_by(snapshot: Snapshot, node: Node, now_ms: int) -> Node | None:
     """Who lost sight of this node, which has said nothing since; None for nobody."""
     heard_at_ms = node.report.received_at_ms if node.report else 0

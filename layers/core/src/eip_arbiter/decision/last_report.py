@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from eip_contract.report import NodeReport, OrderProgress, ResourceState
+from eip_contract.vote import Ballot
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,7 @@ class LastReport:
     order: OrderProgress | None = None
     late_ms: int = 0
     left: bool = False
+    ballot: Ballot | None = None
 
     @property
     def said_at_ms(self) -> int:
@@ -60,4 +62,5 @@ class LastReport:
             order=report.order,
             late_ms=late_ms,
             left=report.left,
+            ballot=report.ballot,
         )

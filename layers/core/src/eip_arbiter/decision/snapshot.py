@@ -13,6 +13,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from eip_contract.answer import Answer
+from eip_contract.vote import REFUSED, Ballot, Vote
 
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
@@ -82,6 +83,11 @@ class Node:
     def name(self) -> str:
         """The Pacemaker node name, or the instance id while the node has never reported."""
         return self.report.node_name if self.report else self.instance_id
+
+    @property
+    def ballot(self) -> Ballot:
+        """What its quorum device said last."""
+        return (self.report and self.report.ballot) or Ballot()
 
     @property
     def sole_instance(self) -> str:
@@ -275,6 +281,12 @@ class Snapshot:
     paused_by: str = ""
     pause_replaced: str = ""
     membership: Membership = field(default_factory=Membership)
+    votes: Mapping[str, Vote] = field(default_factory=dict)
+
+    @property
+    def voter(self) -> str:
+        """The instance that has Corosync's third vote, "" for none; see `votes`."""
+        return next((i for i, vote in self.votes.items() if vote.word != REFUSED), "")
 
     @property
     def is_blank(self) -> bool:

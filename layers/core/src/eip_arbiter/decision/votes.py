@@ -1,0 +1,142 @@
+"""Which half of a two-node cluster gets Corosync's third vote: an address of no kind.
+
+A node that is alone in its membership asks. The holder of the addresses comes first, and the other
+node gets the vote only where the rules would give it the addresses. Unlike an address, a vote
+cannot be taken from a node: it stands until that node has surely stopped casting it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, REFUSED, Vote
+
+from eip_arbiter.decision import claims, rules
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.policy import Policy
+from eip_arbiter.decision.snapshot import Node, Snapshot
+
+LAPSE_MS = LEASE_MS + DEVICE_TIMEOUT_MS
+TRIAL_MS = 15_000
+"""A Pacemaker that gains quorum waits 5 s, and its scheduler has to be asked again."""
+_RULES: tuple[rules.Rule, ...] = (
+    rules.r050_unclaimed,
+    rules.r060_instance_goes,
+    rules.r061_gave_up,
+    rules.r070_silent,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """The answers by instance id; `sentence` is empty unless they are news for the history."""
+
+    votes: Mapping[str, Vote]
+    sentence: str
+    rested_on: tuple[ReportSeen, ...]
+
+
+@dataclass(frozen=True)
+class _AsIfClaimed(Case):
+    """A node without quorum starts nothing, so its question stands for its claim."""
+
+    asker: Node
+
+    @cached_property
+    def claimant(self) -> Node | None:
+        return None if self.is_paused or self.passed_over(self.asker) else self.asker
+
+
+def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
+    """What changes of the answers, or None."""
+    asking = [
+        node for node in snapshot.own.values() if _asks(node) and claims.is_fresh(node, now_ms)
+    ]
+    if not snapshot.addresses or not (asking or snapshot.votes):
+        return None
+    cases = (
+        Case(replace(snapshot, votes={}), a, policy, now_ms) for a in snapshot.addresses.values()
+    )
+    case = min(
+        cases, key=lambda each: (not each.holder, bool(each.holder_gave_up), each.address.resource)
+    )
+    voter, before = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
+    rested_on = reports_of(snapshot, {snapshot.voter, case.address.holder or ""})
+    if voter and before and _stands(case, voter, before, asking):
+        word = RECALLED if _has_failed(case, voter, before, asking) else _term(case, voter)
+        vote = before._replace(word=word)
+        news = f"{voter.name} {_SAID[word]}" if word != before.word else ""
+    else:
+        recalled = voter if before and before.word == RECALLED else None
+        asking.sort(key=lambda node: (node is recalled, node is not case.holder))
+        voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
+        if voter is None:
+            return Count({}, "", rested_on) if snapshot.votes else None
+        vote = Vote(_term(case, voter), voter.ballot.ring, voter.ballot.turn, now_ms)
+        news = f"{voter.name} gets the third vote: {why}"
+    refused = {n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.turn) for n in asking}
+    votes = {**refused, voter.instance_id: vote}
+    return Count(votes, news, rested_on) if votes != snapshot.votes else None
+
+
+_SAID = {
+    LENT: "has the third vote only while it reports: the other node is back",
+    KEPT: "keeps the third vote even without AWS: the other node is out",
+    RECALLED: "is to give the third vote back: it cannot run the service",
+}
+
+
+def _is_out(node: Node) -> bool:
+    is_offline = node.report is not None and node.report.pacemaker_state == "offline"
+    return is_offline or claims.instance_goes(node) is not None
+
+
+def _asks(node: Node) -> bool:
+    return node.ballot.asks and not _is_out(node)
+
+
+def _stands(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
+    """Whether the node may still be casting the vote."""
+    is_healed = any(node.ballot.whole > vote.ring for node in case.snapshot.own.values())
+    if is_healed or not (voter.report and _asks(voter) and vote.is_for(voter.ballot)):
+        return False
+    is_overruled = any(order and order.force for order in map(case.order_to, asking))
+    is_kept = voter.ballot.keeps and not is_overruled
+    return is_kept or case.now_ms - voter.report.received_at_ms < LAPSE_MS
+
+
+def _earned(case: Case, node: Node) -> str | None:
+    """Why a vote that is free goes to this node, or None."""
+    if node is case.holder:
+        return f"it has {case.address.public_ip}"
+    if order := case.order_to(node):
+        return f"an operator ordered it (order {order.id})"
+    asked = _AsIfClaimed(case.snapshot, case.address, case.policy, case.now_ms, node)
+    grant = next(filter(None, (rule(asked) for rule in _RULES)), None)
+    if grant is None or node.ballot.back:
+        return None
+    return f"{grant.sentence.partition(': ')[2]}, as by {grant.rule}"
+
+
+def _term(case: Case, voter: Node) -> str:
+    """Nobody else can need the vote while the other node is off, or has long been silent."""
+    heard = (n for n in case.snapshot.own.values() if n is not voter and not _is_out(n))
+    times = (node.report.received_at_ms for node in heard if node.report)
+    return LENT if any(case.now_ms - at_ms < LAPSE_MS for at_ms in times) else KEPT
+
+
+def _has_failed(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
+    """Whether the holder had its chance, its Pacemaker gave up, and the other could try."""
+    state = voter.report.resources.get(case.address.resource) if voter.report else None
+    if (
+        voter is not case.holder
+        or not case.holder_gave_up
+        or not state
+        or state.could_run is not False
+    ):
+        return False
+    able = (n for n in asking if n is not voter and not case.unable(n) and _earned(case, n))
+    return case.now_ms - vote.at_ms >= TRIAL_MS and any(able)
