@@ -41,6 +41,15 @@ def place() -> Iterator[Place]:
         yield place
 
 
+@pytest.fixture(autouse=True)
+def history(place: Place) -> Iterator[None]:
+    """Prints the arbiter's history, which pytest shows if the test has failed."""
+    yield
+    answer = place.aws.invoke("Operate", {"verb": "history", "cluster": CLUSTER_ID}).result or {}
+    for line in reversed(answer.get("lines", [])):
+        print(line["at"], line["sentence"])  # noqa: T201
+
+
 def roles(cluster: RealCluster, node: str) -> set[str]:
     """What a node itself says that it runs, the clone by its promoted copy."""
     view = cluster.view(node)

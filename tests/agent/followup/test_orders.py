@@ -91,7 +91,6 @@ def test_a_promoted_copy_is_banned_only_if_a_preference_moves_nothing() -> None:
     [
         ({"chances": BANNED}, "a ban"),
         ({"chances": UNKNOWN}, "it takes `force`, since it may fail: too slow"),
-        ({"chances_at": -1.0}, "Pacemaker's scheduler has not answered"),
         ({"pacemaker_at": -1.0}, "it cannot read its Pacemaker"),
         ({"pacemaker_trouble": "it hangs"}, "it cannot read its Pacemaker"),
         ({"status_at": -6.0}, "it has lost its way to AWS"),
@@ -100,6 +99,23 @@ def test_a_promoted_copy_is_banned_only_if_a_preference_moves_nothing() -> None:
 )
 def test_nothing_stops_without_the_schedulers_yes(changes: dict[str, Any], why: str) -> None:
     assert followed(*(ordered(now, **changes) for now in range(16))) == ([], f"failed: {why}")
+
+
+@pytest.mark.parametrize(
+    "before",
+    [{"chances_at": -1.0}, {"chances_at": 0.0, "chances": UNKNOWN}],
+    ids=["asked before the order", "asked while the node joined"],
+)
+def test_an_order_waits_for_a_slow_scheduler(before: dict[str, Any]) -> None:
+    """A question of 9 s, the pause of 10 s, and the question whose answer counts."""
+    waiting = (ordered(now, **before) for now in range(28))
+    asked, progress = followed(*waiting, ordered(28, chances_at=19.0))
+    assert (asked, progress) == ([MOVE], "moving: Pacemaker is asked to move it")
+
+
+def test_an_order_ends_after_a_minute_without_the_schedulers_answer() -> None:
+    silent = (ordered(now, chances_at=-1.0) for now in range(61))
+    assert followed(*silent) == ([], "failed: Pacemaker's scheduler has not answered")
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,9 @@ from eip_agent.remember.sight import NEVER, Chance, Sight
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0
+_ANSWER_SECONDS = 45.0
+"""For so long, a wait for the scheduler is not idle time. On a busy machine a question takes many
+seconds, and one that began before the order is followed by a pause and by another question."""
 _PREFER_SECONDS = 5.0
 _FIRST = ("failed", "moving", "seen", "done")
 _NO = "Pacemaker would not run it there"
@@ -82,6 +85,10 @@ class Orders:
                 return self._lift(s, followed.top)
         chance = s.chances.get(resource, Chance())
         if followed.asked_at == NEVER:
+            # An answer that still holds is confirmed at each look: an older one is being replaced.
+            is_awaited = not why_not and s.now - s.chances_at > _KNOWN_SECONDS
+            if is_awaited and s.now - followed.seen_at <= _ANSWER_SECONDS:
+                followed.busy_at = s.now
             why_not = why_not or _why_not_here(s, address, followed.seen_at)
         elif chance.could_run is False and not s.pacemaker.under_way:
             # Its start failed, and the lease keeps the old node from serving.
