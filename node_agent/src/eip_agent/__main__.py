@@ -50,7 +50,12 @@ def main() -> int:
         "--with", dest="service", help="the resource that needs the address, or none"
     )
     olds = ["awseip", "aws-vpc-move-ip", "nothing", ""]
-    setup.add_argument(
+    way = setup.add_mutually_exclusive_group()
+    policies = ["freeze", "stop", "off"]
+    way.add_argument(
+        "--third-vote", nargs="?", const="freeze", choices=policies, help="default: freeze"
+    )
+    way.add_argument(
         "--leave",
         nargs="?",
         const="",
@@ -99,10 +104,11 @@ def _doctor(arguments: argparse.Namespace) -> int:
 
 def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
     """The doctor has the last word, but the exit status says whether the change was made."""
-    from eip_agent.setup.command import setup  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.setup.command import Setup, setup  # noqa: PLC0415 - not for the service
+    from eip_agent.setup.vote import ThirdVote  # noqa: PLC0415
 
-    status = setup(settings, arguments)
-    if status == 0 and arguments.leave is None:
+    status = setup(ThirdVote if arguments.third_vote else Setup, settings, arguments)
+    if status == 0 and arguments.leave is None and arguments.third_vote != "off":
         _doctor(arguments)
     return status
 

@@ -14,7 +14,7 @@ from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.health import ATTRIBUTE
 from eip_agent.observe.pacemaker import options_of
-from eip_agent.observe.quorum import members, quorate_without
+from eip_agent.observe.quorum import MODEL, members, quorate_without
 from eip_agent.observe.roles import base_name
 from eip_agent.observe.simulating import Case, Simulation, check_whole, fencing_option
 from eip_agent.remember.sight import PacemakerView
@@ -27,7 +27,8 @@ _RIVALS = (
 )
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
-_TWO_NODES = 2
+TWO_NODES, SYNC_TIMEOUT = 2, "3000"
+_VOTER = re.compile(r"^ *[1-9]\d* +\d+ +(?:(A,V),\S+ +|N?A,\S+ +|NR +)?(.*\S)", re.MULTILINE)
 _QUORUM, _FENCE = "Corosync quorum", "Pacemaker fencing"
 _NEWER_NAME = "fencing-enabled"
 _FENCING = re.compile("stonith|fenc", re.IGNORECASE)
@@ -35,13 +36,12 @@ _LOGGED = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTI
 _INVALID = 78  # how `crm_verify` ends where it has complaints
 
 
-def check_corosync(cmap: str, quorum: str, policy: str = "") -> Iterator[Finding]:
-    """Judges the token and the quorum.
+def check_corosync(
+    cmap: str, quorum: str, policy: str = "", bans: bool = True
+) -> Iterator[Finding]:
+    """Judges the outputs of `corosync-cmapctl` and `corosync-quorumtool -s`.
 
-    Args:
-        cmap: the output of `corosync-cmapctl`.
-        quorum: the output of `corosync-quorumtool -s`.
-        policy: Pacemaker's `no-quorum-policy`, empty where it does not say.
+    Pacemaker has this `no-quorum-policy`, and `bans` an outvoted node, as far as it says.
     """
     values = dict(re.findall(r"^(\S+) \(\w+\) = (.*)$", cmap, re.MULTILINE))
     token_ms = int(values.get("runtime.config.totem.token", "0"))
@@ -52,7 +52,30 @@ def check_corosync(cmap: str, quorum: str, policy: str = "") -> Iterator[Finding
         return
     yield _token(token_ms, consensus_ms)
     nodes = sum(bool(re.match(r"nodelist\.node\.\d+\.nodeid\Z", name)) for name in values)
-    yield _quorum(nodes, values.get("quorum.two_node") == "1", quorum, policy)
+    if has_vote := values.get("quorum.device.model") == MODEL:
+        is_set_up = values.get("quorum.device.sync_timeout") == SYNC_TIMEOUT and policy != "ignore"
+        yield from _third_vote(nodes, quorum, is_set_up and bans)
+    if not has_vote or "Quorate:          Yes" not in quorum:
+        yield _quorum(nodes, values.get("quorum.two_node") == "1", quorum, policy)
+
+
+def without_vote(quorum: str) -> str:
+    """The members on which `corosync-quorumtool -s` shows no quorum device that votes."""
+    return " and ".join(name for casts, name in _VOTER.findall(quorum) if not casts)
+
+
+def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
+    check, command = "Third vote", "eip-agent setup --third-vote"
+    if away := without_vote(quorum):
+        todo = f"start eip-agent there and let it reach a current arbiter, or type: {command} off"
+        yield failure(check, f"Do not stop a node now: the third vote is away on {away}", todo)
+    if nodes != TWO_NODES:
+        yield failure(check, f"it is for two nodes, and there are {nodes}", f"{command} off")
+    elif not is_set_up:
+        text = f"it needs its constraint, sync_timeout: {SYNC_TIMEOUT} and a no-quorum-policy"
+        yield failure(check, f"{text} other than ignore; one of them is missing", command)
+    elif members(quorum) and not away:
+        yield ok(check, "each node that runs casts it")
 
 
 def _token(token_ms: int, consensus_ms: int) -> Finding:
@@ -72,10 +95,10 @@ def _token(token_ms: int, consensus_ms: int) -> Finding:
 
 
 def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:
-    if two_node and nodes > _TWO_NODES:
+    if two_node and nodes > TWO_NODES:
         text = f"two_node is set, but there are {nodes} nodes: each of them alone is quorate"
         return failure(_QUORUM, text, "remove two_node from corosync.conf")
-    if nodes < _TWO_NODES:
+    if nodes < TWO_NODES:
         text = "there is no other node in corosync.conf"
         return failure(_QUORUM, text, "add the other nodes to the nodelist")
     if "Quorate:          Yes" not in quorum:
@@ -93,13 +116,13 @@ def _lasting(text: str, quorum: str, policy: str) -> Finding:
     if None in without.values():
         text += "; which of them are without the others is for Corosync to say then"
         return note(_QUORUM, text)
-    if len(without) < _TWO_NODES or not needed:
+    if len(without) < TWO_NODES or not needed:
         return ok(_QUORUM, text)
     text = f"{text}, but not without node {' or '.join(needed)}"
     if policy == "ignore":
         return note(_QUORUM, f"{text}; no-quorum-policy is ignore, so that Pacemaker goes on")
     todo = "see corosync-quorumtool -s: all nodes, and the quorum device, have to vote"
-    if len(without) == _TWO_NODES and "Qdevice" not in quorum:
+    if len(without) == TWO_NODES and "Qdevice" not in quorum:
         todo = "set two_node: 1 in corosync.conf, section quorum"
     return (failure if len(needed) == len(without) else warning)(_QUORUM, text, todo)
 

@@ -20,7 +20,7 @@ from eip_agent.doctor import cluster, local, region, sight
 from eip_agent.doctor.finding import Finding, exit_status, failure, ok, worst
 from eip_agent.observe.cib import Cib
 from eip_agent.observe.looking import Looking
-from eip_agent.observe.pacemaker import options_of
+from eip_agent.observe.pacemaker import OUTVOTED, options_of
 from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings, SettingsError, load_settings
 
@@ -76,17 +76,18 @@ def _about_the_cluster(
     settings: Settings, view: PacemakerView, holders: Mapping[str, str]
 ) -> list[Finding]:
     """What Corosync's and Pacemaker's tools say."""
-    policy = ""
+    policy, bans = "", True
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
         try:
             cib = Cib.live(settings, folder)
             policy = options_of(cib.shown).get("no-quorum-policy", "")
+            bans = cib.root.find(f".//rsc_location[@id='{OUTVOTED}']") is not None
             found = list(cluster.check_pacemaker(cib, view, holders))
         except (commands.NoAnswerError, OSError) as error:
             todo = "systemctl start pacemaker; run doctor as root"
             found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
     quorum = _ask(settings.corosync_quorumtool, "-s")
-    return [*cluster.check_corosync(_ask("corosync-cmapctl"), quorum, policy), *found]
+    return [*cluster.check_corosync(_ask("corosync-cmapctl"), quorum, policy, bans), *found]
 
 
 def _holders(answer: Mapping[str, Any]) -> dict[str, str]:

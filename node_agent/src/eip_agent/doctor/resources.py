@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.observe.cib import TOO_LARGE, Cib
+from eip_agent.observe.pacemaker import OUTVOTED
 from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
 from eip_agent.observe.scheduler import answers, unanswered
 from eip_agent.remember.sight import Chance
@@ -243,8 +244,8 @@ def _bans(cib: Cib, names: set[str]) -> Iterator[Finding]:
     check = "Pacemaker constraints"
     for ban in cib.shown.iterfind("bans/ban"):
         name, node = ban.get("resource", "?"), ban.get("node", "?")
-        if name in names:
-            constraint = _constraint_of(cib, ban.get("id", "?"))
+        constraint = _constraint_of(cib, ban.get("id", "?"))
+        if name in names and constraint != OUTVOTED:  # which nobody should delete
             role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
             text = f"{constraint} keeps {role}{name} off {node}"
             if constraint.startswith("cli-ban"):

@@ -69,8 +69,8 @@ def quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
     if numbers.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= votes.keys():
         return None
     left = int(numbers["Total votes"]) - sum(votes[node_id] for node_id in node_ids)
-    if left >= int(numbers["Quorum"]):
-        return True
+    if left >= int(numbers["Quorum"]) or (left and " 2Node " in quorumtool):
+        return True  # With two_node, a quorum device raises the quorum only while both are there.
     # Either of these may let the rest go on, at once or after a while.
     return None if _TOLERANT.search(quorumtool) else False
 

@@ -20,9 +20,10 @@ from typing import Any, Callable
 
 from eip_agent.answer import client
 from eip_agent.answer.shown import printable
-from eip_agent.calls.commands import NoAnswerError, ask, ended
+from eip_agent.calls.commands import Ended, NoAnswerError, ask, ended
 from eip_agent.observe.cib import Cib, parsed
-from eip_agent.observe.pacemaker import parse_crm_mon
+from eip_agent.observe.pacemaker import own_nodes, parse_crm_mon
+from eip_agent.observe.quorum import MODEL, configured_nodes
 from eip_agent.settings import Settings
 from eip_agent.setup.definitions import parameters
 from eip_agent.setup.plan import Plan, RefusedError
@@ -35,11 +36,11 @@ _WAIT_SECONDS, _STEP_SECONDS = 60.0, 180.0
 _HARMFUL = ("stop", "demote", "migrate_to")
 
 
-def setup(settings: Settings, arguments: argparse.Namespace) -> int:
+def setup(kind: type[Setup], settings: Settings, arguments: argparse.Namespace) -> int:
     """The command; gives its exit status."""
     try:
         with tempfile.TemporaryDirectory(prefix="eip-agent-setup-") as folder:
-            return Setup(settings, arguments, folder).run()
+            return kind(settings, arguments, folder).run()
     except (RefusedError, NoAnswerError, KeyboardInterrupt) as error:
         lines = str(error).splitlines() or ["Interrupted. To continue, type the command again."]
         sys.stderr.write("".join(f"{printable(line)}\n" for line in lines))
@@ -61,31 +62,31 @@ class Setup:
             raise RefusedError("Only root can change the cluster.\nType: sudo eip-agent setup")
         # Each command holds it too, as it may outlive a setup that is killed.
         lock = os.open(_LOCK, os.O_CREAT | os.O_NOFOLLOW, 0o600)
-        _until(lambda: _take(lock))
-        steps = _until(self._steps)
+        until(lambda: _take(lock))
+        steps = until(self._steps)
         if not steps.before + steps.after:
-            _say("Nothing to change.")
+            say("Nothing to change.")
             return 0
         if steps.before and not is_in_maintenance(self._cib().root):
-            _until(lambda: self._at_rest(steps.running))
+            until(lambda: self._at_rest(steps.running))
         if steps.note:
-            _say(steps.note)
-        _say("These commands neither stop nor move what runs:\n")
-        _say("".join(f"    {shlex.join(each)}\n" for each in steps.before + steps.after))
+            say(steps.note)
+        say("These commands neither stop nor move what runs:\n")
+        say("".join(f"    {shlex.join(each)}\n" for each in steps.before + steps.after))
         if not (self._arguments.yes or (sys.stdin.isatty() and _agrees())):
-            _say("Nothing was changed. To run them without a question, add --yes.")
+            say("Nothing was changed. To run them without a question, add --yes.")
             return NOT_CONFIRMED
         for successor in steps.successors:
             _prove(successor.get("type", ""), parameters(successor))
-        if _until(self._steps) != steps:
+        if until(self._steps) != steps:
             raise RefusedError("The cluster has changed meanwhile.\nType the command again.")
         self._carry_out(steps, lock)
         if steps.elsewhere:
             again = ", and then here again" if self._leaves else ""
-            _say(f"More addresses are on {', '.join(steps.elsewhere)}. Type the same there{again}.")
+            say(f"More addresses are on {', '.join(steps.elsewhere)}. Type the same there{again}.")
         elif self._leaves:
-            _say("This node no longer needs the arbiter. Type the same on each other node,")
-            _say(f"and then on your machine: eip-arbiter leave {self._settings.cluster_id}")
+            say("This node no longer needs the arbiter. Type the same on each other node,")
+            say(f"and then on your machine: eip-arbiter leave {self._settings.cluster_id}")
         return 0
 
     def _carry_out(self, steps: Steps, lock: int) -> None:
@@ -93,20 +94,22 @@ class Setup:
         try:
             for number, command in numbered:
                 if steps.before and number == len(steps.before) + 1:
-                    _say("Waiting until Pacemaker has found everything where it runs")
-                    _until(lambda: self._at_rest(steps.running), _STEP_SECONDS)
-                _say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
-                done = ended(command, _STEP_SECONDS, pass_fds=[lock])
-                if done.status != 0:
-                    raise RefusedError(done.trouble(done.said))  # noqa: TRY301 - as the wait's
+                    say("Waiting until Pacemaker has found everything where it runs")
+                    until(lambda: self._at_rest(steps.running), _STEP_SECONDS)
+                say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
+                self._after(command, ended(command, _STEP_SECONDS, pass_fds=[lock]))
         except (RefusedError, NoAnswerError) as error:
-            if not is_in_maintenance(self._cib().root):
+            if self._arguments.third_vote or not is_in_maintenance(self._cib().root):
                 raise
             back = "" if self._leaves else " To go back: eip-agent setup --leave"
             raise RefusedError(
                 f"{error}\nThe service runs on, but nothing fails over: Pacemaker is in "
                 f"maintenance mode.\nCorrect that and type the command again.{back}"
             ) from error
+
+    def _after(self, _command: Command, done: Ended) -> None:
+        if done.status != 0:
+            raise RefusedError(done.trouble(done.said))
 
     def _cib(self) -> Cib:
         root = parsed(ask(self._settings.cibadmin, "--query").output, "cibadmin")
@@ -124,9 +127,11 @@ class Setup:
         about = self._shell, _default_nic(), options, settings.cluster_id
         plan = Plan(cib.root, settings.resources, addresses, *about)
         situation = Situation(plan, cib.shown, status, here, self._began, self._arguments)
+        if self._leaves and (configured_nodes() or counts_on_vote()):
+            raise RefusedError("The third vote is on.\nType: eip-agent setup --third-vote off")
         if self._leaves:
             return situation.leaving(self._farewell(status))
-        self._require_agents(cib, here, addresses)
+        self._require_agents(cib, status)
         return situation.coming()
 
     def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
@@ -149,15 +154,15 @@ class Setup:
                 return {}
             raise NoAnswerError(f"{error}.\nType: systemctl enable --now eip-agent") from error
 
-    def _require_agents(self, cib: Cib, here: str, addresses: Mapping[str, Any]) -> None:
+    def _require_agents(self, cib: Cib, status: Mapping[str, Any]) -> None:
         """Pacemaker bars a node that lacks the resource agent, and a start needs the arbiter."""
-        view = parse_crm_mon(cib.crm_mon, here, ())
-        nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='member']")}
+        nodes, addresses = own_nodes(cib.crm_mon), status.get("addresses", {})
+        view = parse_crm_mon(cib.crm_mon, nodes[0], ())
         if unknown := [name for name in self._settings.resources if name not in addresses]:
             raise NoAnswerError(
                 f"The arbiter has no address for {', '.join(unknown)}.\nType: eip-agent doctor"
             )
-        if unheard := sorted(nodes - view.heard):
+        if unheard := sorted(set(nodes) - view.heard):
             raise NoAnswerError(
                 f"The arbiter does not hear an agent on {', '.join(unheard)}.\n"
                 "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
@@ -182,7 +187,7 @@ class Setup:
                 raise NoAnswerError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
 
 
-def _until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
+def until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
     """What `look` gives once it raises no `NoAnswerError` any more, within so long."""
     ends, told = time.monotonic() + seconds, time.monotonic() + 3
     while True:
@@ -192,9 +197,14 @@ def _until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
             if time.monotonic() > ends:
                 raise
             if time.monotonic() > told:
-                _say(f"Waiting up to {seconds:g} s: {printable(str(error).splitlines()[0])}")
+                say(f"Waiting up to {seconds:g} s: {printable(str(error).splitlines()[0])}")
                 told = ends
         time.sleep(1.0)
+
+
+def counts_on_vote() -> bool:
+    """Whether the running Corosync does, whatever its file says by now."""
+    return MODEL in ended(["corosync-cmapctl", "-g", "quorum.device.model"], _WAIT_SECONDS).output
 
 
 def _take(lock: int) -> None:
@@ -207,12 +217,8 @@ def _take(lock: int) -> None:
 def _prove(kind: str, given: Mapping[str, str]) -> None:
     """An agent that cannot ask EC2 any more would find the address stopped."""
     variables = {f"OCF_RESKEY_{name}": value for name, value in given.items()}
-    variables |= {
-        "OCF_ROOT": _OCF,
-        "OCF_RESOURCE_INSTANCE": kind,
-        "OCF_RESKEY_CRM_meta_interval": "0",
-    }
-    _say(f"Asking {kind} whether it finds the address on this node")
+    variables.update(OCF_ROOT=_OCF, OCF_RESOURCE_INSTANCE=kind, OCF_RESKEY_CRM_meta_interval="0")
+    say(f"Asking {kind} whether it finds the address on this node")
     done = ended([f"{_OCF}/resource.d/heartbeat/{kind}", "monitor"], _STEP_SECONDS, variables)
     if done.status != 0:
         raise RefusedError(
@@ -227,11 +233,11 @@ def _default_nic() -> str:
 
 
 def _agrees() -> bool:
-    sys.stdout.write("Run them? [y/N] ")
-    sys.stdout.flush()
+    say("Run them? [y/N] ", end="")
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
-def _say(text: str) -> None:
-    sys.stdout.write("\n".join(map(printable, text.split("\n"))) + "\n")
+def say(text: str, end: str = "\n") -> None:
+    """Prints at once."""
+    sys.stdout.write("\n".join(map(printable, text.split("\n"))) + end)
     sys.stdout.flush()

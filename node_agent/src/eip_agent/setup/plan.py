@@ -245,10 +245,8 @@ class Plan:
 
     def _local_parameters(self, name: str) -> list[str]:
         old = parameters(self.find(name)) if self.kind(name) == MOVE_IP else {}
-        ip, nic = (
-            self.addresses[name]["public_ip"],
-            old.get("interface", "eth0" if old else self.nic),
-        )
+        ip = self.addresses[name]["public_ip"]
+        nic = old.get("interface", "eth0" if old else self.nic)
         given = {"ip": ip, "cidr_netmask": "128" if ":" in ip else "32", "nic": nic}
         given |= {"iflabel": old.get("iflabel", ""), **self.options}
         if not given["nic"] or given["ip"].startswith("pl-"):

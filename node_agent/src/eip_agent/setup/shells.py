@@ -44,6 +44,7 @@ _SPELLED = {
         "pcs constraint order {1} then {2} id={0}",
         "crm configure order {0} Mandatory: {1} {2}",
     ),
+    "sync": ("pcs cluster sync corosync", "crm corosync push"),
     # Without `--force`, both would stop it first.
     "delete": ("pcs resource delete --force {0}", "crm --force configure delete {0}"),
 }

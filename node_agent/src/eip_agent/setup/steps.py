@@ -82,9 +82,8 @@ class Situation:
         adopted = [*running, *(local_of(name) for name in running if part.needs_local(name))]
         starts = [["crm_resource", "--force-start", "--resource", name] for name in adopted]
         steps = self._around(mark, service, running, [*part.coming(service), *starts], adopted)
-        steps = (
-            steps if running else replace(steps, after=[*steps.after, ["crm_resource", "--wait"]])
-        )
+        if not running:
+            steps.after.append(["crm_resource", "--wait"])
         new, note = ", ".join(filter(plan.is_new, mine)), "will run where {} runs."
         if service == NONE:
             note = "will be tied to no service. To tie it later: eip-agent setup --with RESOURCE"

@@ -1,0 +1,105 @@
+"""The third vote, on and off. Corosync reloads once both nodes cast it: a pause does no harm."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from pathlib import Path
+
+from eip_agent.calls.commands import Ended, NoAnswerError, ask
+from eip_agent.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, without_vote
+from eip_agent.observe.pacemaker import OUTVOTED, options_of
+from eip_agent.observe.quorum import COROSYNC_CONF, MODEL, members, third_vote_nodes
+from eip_agent.observe.simulating import fencing_option
+from eip_agent.setup.command import Setup, counts_on_vote, say, until
+from eip_agent.setup.plan import RefusedError
+from eip_agent.setup.shells import Command, spelled
+from eip_agent.setup.steps import ElsewhereError, Steps
+
+_DEVICE = "device {", f"  model: {MODEL}", "  votes: 1", f"  sync_timeout: {SYNC_TIMEOUT}", "}"
+_OLD = r"(?m)^[ \t]*(device\s*\{[^}]*\}|two_node:|expected_votes:|auto_tie_breaker|last_man_).*\n"
+_REFUSED = {
+    rf"^\s*model:(?!\s*{MODEL}\s*$)": "another quorum device.\nType: pcs quorum device remove",
+    r"^\s*quorum_votes:(?!\s*1\s*$)": "a node whose quorum_votes is not 1.\nSet it to 1.",
+    r"^\s*key:": "a secret key in the file that the agent must read.\nMove it to a keyfile.",
+    r"^Flags:.*(AutoTieBreaker|LastManStanding)": "auto_tie_breaker or last_man_standing, which "
+    "no reload ends.\nRemove it from corosync.conf on both nodes, and restart the cluster.",
+}
+_PREPARE = "install -m 644 {1} {0}.new", "corosync -t -c {0}.new", "sync {0}.new"
+_REPLACE = *_PREPARE, "cp -p {0} {0}.old", "mv {0}.new {0}"
+_POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
+_CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED}"/>'
+_CONSTRAINT = (  # The id of its rule remembers the former policy.
+    f'<rsc_location id="{OUTVOTED}" rsc-pattern=".*"><rule id="{OUTVOTED}-was-{{}}" '
+    f'score="-INFINITY"><expression id="{OUTVOTED}-is" attribute="{OUTVOTED}" operation="eq" '
+    'value="true"/></rule></rsc_location>'
+)
+_FENCING = """With fencing, --third-vote stop is usual. Only the half with the vote fences,
+so you can remove pcmk_delay_base, pcmk_delay_max and priority-fencing-delay.\n"""
+
+
+def rewritten(conf: str, *lines: str) -> str:
+    """With these quorum options. `config_version` stays: a higher one would lock the peer out."""
+    more = "".join(rf"\1{line}\n" for line in lines)
+    return re.sub(r"(?m)^([ \t]*)provider:.*\n", rf"\g<0>{more}", re.sub(_OLD, "", conf))
+
+
+class ThirdVote(Setup):
+    """One run of `setup --third-vote`."""
+
+    def _steps(self) -> Steps:
+        cib, policy, quorum = self._cib(), self._arguments.third_vote, self._quorum()
+        old, draft = Path(COROSYNC_CONF).read_text("latin-1"), Path(self._folder, "corosync.conf")
+        new, options = rewritten(old, *_DEVICE), options_of(cib.shown)
+        nodes, now = third_vote_nodes(new), options["no-quorum-policy"]
+        rule = cib.root.find(f".//rsc_location[@id='{OUTVOTED}']/rule")
+        if is_on := policy != "off":
+            if nodes != TWO_NODES:
+                raise RefusedError(f"The third vote helps only two nodes, and there are {nodes}.")
+            for pattern, what in _REFUSED.items():
+                if re.search(pattern, old + quorum, re.MULTILINE):
+                    raise RefusedError(f"Corosync has {what}")
+            self._require_agents(cib, self._status())
+            changes = [[*_CIB, "--create", "-X", _CONSTRAINT.format(now)]] if rule is None else []
+            changes += [[*_POLICY, policy]] if policy != now else []
+        else:
+            plain = ["two_node: 1"] if nodes == TWO_NODES else []
+            new = rewritten(old, *plain) if third_vote_nodes(old) else old
+            was = "" if rule is None else rule.get("id", "").partition("-was-")[2]
+            changes = [[*_POLICY, was]] if was not in ("", now) else []
+            changes += [] if rule is None else [[*_CIB, "--delete", "-X", _NAMED]]
+        if new == old and not changes and counts_on_vote() == is_on:
+            return Steps([], [])
+        draft.write_text(new, "latin-1")
+        diff = difflib.unified_diff(old.split("\n"), new.split("\n"), COROSYNC_CONF, "new")
+        note = "".join(f"{line.rstrip().expandtabs(4)}\n" for line in diff)
+        corosync = [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
+        corosync += [spelled(self._shell, "sync"), ["corosync-cfgtool", "-R"]]
+        note += _FENCING if is_on and options.get(fencing_option(cib.shown)) == "true" else ""
+        return Steps([], corosync + changes if is_on else changes + corosync, note=note)
+
+    def _after(self, command: Command, done: Ended) -> None:
+        if command != spelled(self._shell, "sync"):
+            super()._after(command, done)
+            return
+        if done.status != 0:
+            say(f"{done.trouble()}\nNot copied: type the same on the other node, unless you have.")
+        if self._arguments.third_vote != "off":
+            until(lambda: self._require_votes(is_copied=done.status == 0))
+
+    def _require_votes(self, *, is_copied: bool) -> None:
+        late = without_vote(self._quorum())
+        if late and not is_copied and "(local)" not in late:
+            raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
+        if late:
+            raise NoAnswerError(
+                f"The third vote is not cast on {late}: that agent or the stack is too old, or "
+                "they cannot reach each other.\nUpgrade both and type the command again. "
+                "To go back: eip-agent setup --third-vote off"
+            )
+
+    def _quorum(self) -> str:
+        quorum = ask(self._settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
+        if len(members(quorum)) < TWO_NODES:
+            raise NoAnswerError("The cluster is not whole.\nStart or reconnect the other node.")
+        return quorum
