@@ -18,6 +18,7 @@ PAGES = {
         "docs/ways-in",
         "docs/nodes",
         "docs/overlay",
+        "docs/third-vote",
         "docs/migration",
         "docs/leave",
         "docs/drills",

@@ -30,6 +30,7 @@ from eip_arbiter.decision.words import quoted
 from eip_arbiter.fleet.clusters import Cluster, Judge, Read
 from eip_arbiter.looks import Ec2Word, Seen
 from eip_contract.report import ResourceState
+from eip_contract.vote import KEPT, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -111,6 +112,10 @@ DOWN = {
     "the only standby is tagged nofailover": (
         of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
+    "a silent node keeps the third vote": (
+        of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps=True)), n2(**LOST_N1, next_node=""),
+           votes={N1: Vote(KEPT, 12, 0)}), FORCE, "n2 is cut off from n1, which has the third vote",
+    ),
     "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
 
@@ -124,6 +129,23 @@ def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> No
     assert first.command == f"eip-arbiter {command}"
     assert set(causes(cluster)) <= {"eip/down", "pause"}
     assert cluster.addresses[0].failover == "no"
+
+
+@pytest.mark.parametrize(
+    "away", [{}, {"ballot": Ballot()}, {"ballot": Ballot(8, 8), "ago_ms": 35_000}], ids=str
+)
+def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any) -> None:
+    cluster = of(n1(ballot=Ballot(8, 8)), n2(**away))
+    assert causes(cluster) == ["vote"]
+    assert cluster.problems[0].text == (
+        "web is at risk: do not stop a node now, the third vote is away on n2. "
+        "Run eip-agent doctor on n2."
+    )
+
+
+def test_the_vote_is_not_missed_where_it_is_there_or_a_node_is_gone_already() -> None:
+    assert not of(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8))).problems
+    assert causes(of(n1(ballot=Ballot(12, 8), **LOST_N2), n2(ago_ms=35_000))) == [f"{N2}/node"]
 
 
 def test_nodes_that_are_all_silent_may_only_be_cut_off() -> None:

@@ -12,6 +12,7 @@ RUNBOOK = {
     "down": "down",
     "split-brain": "split-brain",
     "copies": "the-service-runs-twice",
+    "vote": "the-third-vote-is-away",
     "node": "a-node-has-a-problem",
     "failover": "a-failover-would-not-work",
     "maintenance": "pacemaker-is-in-maintenance",

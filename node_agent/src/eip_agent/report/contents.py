@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from eip_contract.fields import NAME
 from eip_contract.report import NodeReport, ResourceState
 from eip_contract.state_item import SETTLED, AddressStatus
-from eip_contract.vote import DEVICE_TIMEOUT_MS, Ballot
+from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it
 from eip_agent.remember.sight import NEVER, OPEN, Sight
@@ -100,8 +100,8 @@ def is_urgent(s: Sight, report: NodeReport) -> bool:
 
 
 def ballot(s: Sight) -> Ballot | None:
-    """What the quorum device says; nothing once Corosync has stopped counting a silent one."""
-    return s.ballot if not s.ballot or s.now - s.voted_at < DEVICE_TIMEOUT_MS / 1000 else Ballot()
+    """What the quorum device says; nothing once Corosync surely counts a silent one no more."""
+    return s.ballot if not s.ballot or s.now - s.voted_at < LEASE_MS / 1000 else Ballot()
 
 
 def _needs_answer(s: Sight) -> bool:

@@ -15,19 +15,13 @@ from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED,
 
 from eip_arbiter.decision import claims, rules
 from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.outcome import Grant, ReportSeen, reports_of
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Node, Snapshot
 
 LAPSE_MS = LEASE_MS + DEVICE_TIMEOUT_MS
 TRIAL_MS = 15_000
 """A Pacemaker that gains quorum waits 5 s, and its scheduler has to be asked again."""
-_RULES: tuple[rules.Rule, ...] = (
-    rules.r050_unclaimed,
-    rules.r060_instance_goes,
-    rules.r061_gave_up,
-    rules.r070_silent,
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,25 +46,22 @@ class _AsIfClaimed(Case):
 
 def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     """What changes of the answers, or None."""
-    asking = [
-        node for node in snapshot.own.values() if _asks(node) and claims.is_fresh(node, now_ms)
-    ]
+    own, free = snapshot.own.values(), replace(snapshot, votes={})
+    healed = max((n.ballot.whole for n in own if claims.is_fresh(n, now_ms)), default=0)
+    alone = [n for n in own if n.ballot.asks and n.ballot.ring > healed and not _is_out(n)]
+    asking = [node for node in alone if claims.is_fresh(node, now_ms)]
     if not snapshot.addresses or not (asking or snapshot.votes):
         return None
-    cases = (
-        Case(replace(snapshot, votes={}), a, policy, now_ms) for a in snapshot.addresses.values()
-    )
-    case = min(
-        cases, key=lambda each: (not each.holder, bool(each.holder_gave_up), each.address.resource)
-    )
-    voter, before = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
+    cases = (Case(free, address, policy, now_ms) for _, address in sorted(free.addresses.items()))
+    case = min(cases, key=lambda each: (not each.holder, bool(each.holder_gave_up)))
+    voter, vote = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
     rested_on = reports_of(snapshot, {snapshot.voter, case.address.holder or ""})
-    if voter and before and _stands(case, voter, before, asking):
-        word = RECALLED if _has_failed(case, voter, before, asking) else _term(case, voter)
-        vote = before._replace(word=word)
-        news = f"{voter.name} {_SAID[word]}" if word != before.word else ""
+    if voter in alone and vote and vote.is_for(voter.ballot) and _stands(case, voter, asking):
+        word = RECALLED if _has_failed(case, voter, vote, asking) else _term(case, voter)
+        news = f"{voter.name} {_SAID[word]}" if word != vote.word else ""
+        vote = vote._replace(word=word)
     else:
-        recalled = voter if before and before.word == RECALLED else None
+        recalled = voter if vote and vote.word == RECALLED else None
         asking.sort(key=lambda node: (node is recalled, node is not case.holder))
         voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
         if voter is None:
@@ -94,18 +85,14 @@ def _is_out(node: Node) -> bool:
     return is_offline or claims.instance_goes(node) is not None
 
 
-def _asks(node: Node) -> bool:
-    return node.ballot.asks and not _is_out(node)
+def _stands(case: Case, voter: Node, asking: list[Node]) -> bool:
+    """Whether the node may still be casting the vote; only a forced order overrules `keeps`."""
+    is_kept = voter.ballot.keeps and not any(o and o.force for o in map(case.order_to, asking))
+    return is_kept or _was_heard(case, voter)
 
 
-def _stands(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
-    """Whether the node may still be casting the vote."""
-    is_healed = any(node.ballot.whole > vote.ring for node in case.snapshot.own.values())
-    if is_healed or not (voter.report and _asks(voter) and vote.is_for(voter.ballot)):
-        return False
-    is_overruled = any(order and order.force for order in map(case.order_to, asking))
-    is_kept = voter.ballot.keeps and not is_overruled
-    return is_kept or case.now_ms - voter.report.received_at_ms < LAPSE_MS
+def _was_heard(case: Case, node: Node) -> bool:
+    return node.report is not None and case.now_ms - node.report.received_at_ms < LAPSE_MS
 
 
 def _earned(case: Case, node: Node) -> str | None:
@@ -115,28 +102,22 @@ def _earned(case: Case, node: Node) -> str | None:
     if order := case.order_to(node):
         return f"an operator ordered it (order {order.id})"
     asked = _AsIfClaimed(case.snapshot, case.address, case.policy, case.now_ms, node)
-    grant = next(filter(None, (rule(asked) for rule in _RULES)), None)
-    if grant is None or node.ballot.back:
+    grant = rules.first_of(rules.AUTOMATIC, asked)
+    if not isinstance(grant, Grant) or grant.holder != node.instance_id or node.ballot.back:
         return None
     return f"{grant.sentence.partition(': ')[2]}, as by {grant.rule}"
 
 
 def _term(case: Case, voter: Node) -> str:
     """Nobody else can need the vote while the other node is off, or has long been silent."""
-    heard = (n for n in case.snapshot.own.values() if n is not voter and not _is_out(n))
-    times = (node.report.received_at_ms for node in heard if node.report)
-    return LENT if any(case.now_ms - at_ms < LAPSE_MS for at_ms in times) else KEPT
+    others = (n for n in case.snapshot.own.values() if n is not voter and not _is_out(n))
+    return LENT if any(_was_heard(case, node) for node in others) else KEPT
 
 
 def _has_failed(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
     """Whether the holder had its chance, its Pacemaker gave up, and the other could try."""
-    state = voter.report.resources.get(case.address.resource) if voter.report else None
-    if (
-        voter is not case.holder
-        or not case.holder_gave_up
-        or not state
-        or state.could_run is not False
-    ):
+    state = voter.report and voter.report.resources.get(case.address.resource)
+    if not (voter is case.holder and case.holder_gave_up and state and state.could_run is False):
         return False
     able = (n for n in asking if n is not voter and not case.unable(n) and _earned(case, n))
     return case.now_ms - vote.at_ms >= TRIAL_MS and any(able)

@@ -18,7 +18,7 @@ from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.decision.snapshot import Node, Order, Snapshot
 from eip_arbiter.decision.words import ago, harmless, listed
 from eip_arbiter.fleet import outages, readiness
-from eip_arbiter.fleet.readiness import absent, chance, cut_off
+from eip_arbiter.fleet.readiness import absent, chance, cut_off, is_meant_out
 from eip_arbiter.fleet.times import until
 from eip_arbiter.looks import Ec2Word, Seen
 from eip_arbiter.problem import AT_RISK, DOWN, NOTE, RUNBOOK, SEVERITIES, Problem, typed
@@ -33,6 +33,7 @@ TOGETHER_MS = 300_000
 _CAUSES = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "copies"),
+    "vote": ("node", "failover"),
     "pause": ("node", "failover", "maintenance"),
     "order": ("node", "failover"),
     "maintenance": ("node", "failover"),
@@ -206,7 +207,9 @@ class _Finder:
         holder = case.holder
         if holder is None or absent(case, holder) or not case.claims(holder):
             return
-        if apart := [node.name for node in readiness.standbys(case) if _is_apart(case, node)]:
+        if apart := [
+            node.name for node in readiness.standbys(case) if readiness.is_apart(case, node)
+        ]:
             fact = f"split-brain, {listed(apart)} cannot reach {holder.name}"
             why = f"{holder.name} keeps the address", "check the network between the nodes"
             rival = case.address.answers.get(case.address.rival or "")
@@ -232,10 +235,10 @@ class _Finder:
     def _of_the_standbys(self, served: Served) -> Iterator[Problem]:
         case, outlook = served.case, served.outlook
         standbys, ill = readiness.standbys(case), ""
-        for node in sorted(standbys, key=lambda node: _is_meant(case, node, served.word)):
+        for node in sorted(standbys, key=lambda node: is_meant_out(case, node, served.word)):
             why, is_meant = (
                 outlook.reasons.get(node.instance_id),
-                _is_meant(case, node, served.word),
+                is_meant_out(case, node, served.word),
             )
             # A spare that died is worth a page even while another one is left.
             matters = (
@@ -280,6 +283,10 @@ class _Finder:
             fact = f"{node.name} cannot read its metadata service"
             why = "an address that is moved away by hand is not moved back"
             yield self._problem("metadata", node.instance_id, fact, why)
+        if away := readiness.without_vote(case):
+            fact = f"do not stop a node now, the third vote is away on {listed(away)}"
+            todo = f"run eip-agent doctor on {away[0]}"
+            yield self._problem("vote", "", fact, todo, severity=AT_RISK)
         if self.seen.tags:
             fact = "a tag of an address is not in force"
             yield self._problem("tags", "", fact, *map(harmless, self.seen.tags))
@@ -298,20 +305,3 @@ class _Finder:
         why = f"it is in the Corosync cluster {corosync}{heard}", "it gets no address"
         todo = "if it is a copy, stop its agent and take its tag eip-arbiter:cluster off"
         return self._problem("stranger", instance, fact, *why, todo)
-
-
-def _is_apart(case: Case, node: Node) -> bool:
-    """Whether a node lives, and believes that it may serve without the holder."""
-    report, holder = node.report, case.name(case.address.holder)
-    if report is None or absent(case, node):
-        return False
-    is_cut = holder not in report.members and report.pacemaker_state == "online"
-    return node.instance_id == case.address.rival or (is_cut and not cut_off(case, node))
-
-
-def _is_meant(case: Case, node: Node, word: Ec2Word) -> bool:
-    """Whether a healthy node is only kept from the service, as a tag or a constraint may intend."""
-    is_out = absent(case, node) or cut_off(case, node) or case.out_of_service(node)
-    if is_out or node.instance_id in word.refusals:
-        return False
-    return case.state_on(node) != "failed" and "failed" not in chance(case, node).why_not

@@ -155,3 +155,29 @@ def _astray(case: Case, who: str, name: str) -> str:
         return f"{starts} on {name}, where the address cannot go"
     why = next(chance(case, node).why_not for node in standbys(case) if node.name == who)
     return f"{starts} nowhere" + (f": it says {quoted(why)}" if why else "")
+
+
+def is_apart(case: Case, node: Node) -> bool:
+    """Whether a node lives, and believes that it may serve without the holder."""
+    report, holder = node.report, case.name(case.address.holder)
+    if report is None or absent(case, node):
+        return False
+    is_cut = holder not in report.members and report.pacemaker_state == "online"
+    return node.instance_id == case.address.rival or (is_cut and not cut_off(case, node))
+
+
+def is_meant_out(case: Case, node: Node, word: Ec2Word) -> bool:
+    """Whether a healthy node is only kept from the service, as a tag or a constraint may intend."""
+    is_out = absent(case, node) or cut_off(case, node) or case.out_of_service(node)
+    if is_out or node.instance_id in word.refusals:
+        return False
+    return case.state_on(node) != "failed" and "failed" not in chance(case, node).why_not
+
+
+def without_vote(case: Case) -> list[str]:
+    """The nodes of a whole cluster that could not ask for its third vote, if it counts on one."""
+    nodes = case.snapshot.own.values()
+    heard = (node.report for node in nodes if node.report and not absent(case, node))
+    if not any(r.ballot and len(r.members) > 1 and not r.suspects for r in heard):
+        return []
+    return sorted(node.name for node in nodes if absent(case, node) or not node.ballot.ring)

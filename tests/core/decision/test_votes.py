@@ -1,0 +1,162 @@
+"""Who gets the third vote, for how long, and that the addresses go nowhere else."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from builders import (
+    N1,
+    N2,
+    NOW,
+    POLICY,
+    address,
+    claiming,
+    dead,
+    decided,
+    going,
+    holding,
+    snapshot,
+    standing_by,
+)
+from eip_arbiter.decision.outcome import Grant, ReportSeen
+from eip_arbiter.decision.snapshot import Node, Order, Snapshot
+from eip_arbiter.decision.votes import count
+from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
+
+WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
+KEEPS = ALONE._replace(keeps=True)
+GAVE_UP: dict[str, Any] = {"could_run": False, "ballot": ALONE}
+FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
+
+
+def asking(**changes: Any) -> Node:
+    """n2, which lost n1 3.5 s ago and starts nothing without a quorum."""
+    return claiming(**{"state": "stopped", "awaiting": (), "ballot": ALONE, **changes})
+
+
+def with_n1(cluster: Snapshot, word: str = LENT, ago_ms: int = 60_000) -> Snapshot:
+    return replace(cluster, votes={N1: Vote(word, 12, 0, NOW - ago_ms)})
+
+
+SILENT = snapshot(dead(ballot=WHOLE), asking())
+CASES = {
+    "a whole cluster": (snapshot(holding(ballot=WHOLE), standing_by(ballot=WHOLE)), None, None),
+    "a cut": (snapshot(holding(ballot=ALONE), asking()), LENT, REFUSED),
+    "the holder has yet to ask": (snapshot(holding(ballot=WHOLE), asking()), None, None),
+    "the holder's agent is old": (snapshot(holding(), asking()), None, None),
+    "the holder is silent": (SILENT, None, LENT),
+    "but not for 3 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_900)), None, None),
+    "but AWS was away": (snapshot(dead(), asking(ballot=ALONE._replace(back=True))), None, None),
+    "but it is paused": (replace(SILENT, paused_until_ms=NOW + 1), None, None),
+    "but n2 is nofailover": (snapshot(dead(), replace(asking(), nofailover=True)), None, None),
+    "EC2 calls the holder off": (snapshot(going("stopped", holding()), asking()), None, KEPT),
+    "the holder has left": (
+        snapshot(standing_by(1, pacemaker_state="offline"), asking()),
+        None,
+        KEPT,
+    ),
+    "the peer is long silent": (snapshot(dead(silent_ms=30_000), asking()), None, KEPT),
+    "a lease runs": (
+        with_n1(snapshot(dead(silent_ms=29_999, ballot=ALONE), asking())),
+        LENT,
+        REFUSED,
+    ),
+    "it has lapsed": (
+        with_n1(snapshot(dead(silent_ms=30_000, ballot=ALONE), asking())),
+        None,
+        KEPT,
+    ),
+    "a kept one does not": (
+        with_n1(snapshot(dead(silent_ms=10**8, ballot=KEEPS), asking())),
+        LENT,
+        REFUSED,
+    ),
+    "but by EC2's word": (
+        with_n1(snapshot(going("stopped", dead(ballot=KEEPS)), asking())),
+        None,
+        KEPT,
+    ),
+    "or by force": (
+        with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking(), at=FORCED)),
+        None,
+        KEPT,
+    ),
+    "which waits for the lease": (
+        with_n1(snapshot(dead(ballot=KEEPS), asking(), at=FORCED)),
+        LENT,
+        REFUSED,
+    ),
+    "or by a heal that only n2 told of": (
+        with_n1(snapshot(dead(ballot=KEEPS), asking(ballot=Ballot(20, 16)))),
+        None,
+        LENT,
+    ),
+    "a heal ends it": (
+        with_n1(snapshot(holding(ballot=Ballot(16, 16)), standing_by(ballot=Ballot(16, 16)))),
+        None,
+        None,
+    ),
+    "the holder's service failed": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP), asking())),
+        RECALLED,
+        REFUSED,
+    ),
+    "but its quorum is new": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP), asking()), ago_ms=14_000),
+        LENT,
+        REFUSED,
+    ),
+    "but n2's failed too": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP), asking(state="failed"))),
+        LENT,
+        REFUSED,
+    ),
+    "it only restarts": (with_n1(snapshot(standing_by(1, ballot=ALONE), asking())), LENT, REFUSED),
+    "it gave the vote back": (
+        with_n1(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), asking()), RECALLED),
+        REFUSED,
+        LENT,
+    ),
+}
+
+
+@pytest.mark.parametrize(("cluster", "n1", "n2"), CASES.values(), ids=CASES)
+def test_what_each_node_is_told(cluster: Snapshot, n1: str | None, n2: str | None) -> None:
+    changed = count(cluster, POLICY, NOW)
+    told = changed.votes if changed else cluster.votes
+    assert [told[i].word if i in told else None for i in (N1, N2)] == [n1, n2]
+    assert count(replace(cluster, votes=told), POLICY, NOW) is None, (
+        "asked again, it writes nothing"
+    )
+
+
+def test_the_history_names_the_rule_that_would_move_the_address() -> None:
+    changed = count(SILENT, POLICY, NOW)
+    assert changed is not None
+    assert changed.sentence == "n2 gets the third vote: n1 stopped reporting (3.4 s), as by R070"
+
+
+def test_no_address_goes_to_a_node_while_the_other_has_the_vote() -> None:
+    cluster = snapshot(dead(ballot=ALONE), claiming(ballot=ALONE))
+    assert isinstance(decided(cluster), Grant)
+    assert not isinstance(decided(with_n1(cluster)), Grant)
+
+
+def test_with_an_address_on_each_node_the_same_one_wins_whoever_asks_first() -> None:
+    addresses = {"eip": address(), "other": address(resource="other", holder=N2)}
+    first = replace(snapshot(holding(ballot=WHOLE), asking()), addresses=addresses)
+    assert count(first, POLICY, NOW) is None
+    both = count(
+        replace(snapshot(holding(ballot=ALONE), asking()), addresses=addresses), POLICY, NOW
+    )
+    assert both is not None
+    assert both.votes[N1].word == LENT
+
+
+def test_a_lapsed_vote_is_given_away_only_if_its_node_has_still_said_nothing() -> None:
+    lapsed = snapshot(dead(silent_ms=30_000, ballot=ALONE), asking(), at=address(holder=N2))
+    changed = count(with_n1(lapsed), POLICY, NOW)
+    assert changed is not None
+    assert ReportSeen(N1, 1, 101) in changed.rested_on

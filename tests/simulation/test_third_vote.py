@@ -1,0 +1,263 @@
+"""The node's lease and the arbiter's count together, under random faults: never two votes.
+
+Corosync, Pacemaker and the network are fakes. The real ones are in tests/cluster/test_vote.py.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import os
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+
+import pytest
+from builders import NOW, POLICY, address, instance_id, node, node_report
+from eip_agent.remember.sight import NEVER, OPEN, PacemakerView, Sight
+from eip_agent.report import voter
+from eip_agent.report.voter import Lease
+from eip_arbiter.aws.state_item import from_snapshot
+from eip_arbiter.decision import votes
+from eip_arbiter.decision.snapshot import Node, Snapshot
+from eip_arbiter.ports import Committed
+from eip_contract.report import NodeReport, Suspect
+from eip_contract.state_item import ClusterStatus, read_plain
+from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
+
+from simulation.memory_store import MemoryStore
+
+SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
+KINDS = ("ring", "power", "hung", "restart", "sends", "hears", "failed", "mend")
+TICK, FAULTS_SECONDS, CALM_SECONDS = 0.25, 200, 60
+
+
+@dataclass
+class Machine:
+    """A node. Its fake Corosync counts the last poll for the device's time-out, in that ring."""
+
+    number: int
+    ring: int = 4
+    whole: bool = True
+    lease: Lease = field(default_factory=Lease)
+    status: ClusterStatus | None = None
+    order: tuple[int, int] = (1, 0)
+    sent: tuple[object, float] = (None, NEVER)
+    counted_until: float = NEVER
+    powered: bool = True
+    hung: bool = False
+    sends: bool = True
+    hears: bool = True
+    failed: bool = False
+
+
+class World:
+    """Two nodes, the arbiter, and messages that are late, out of order or lost."""
+
+    def __init__(self, seed: int) -> None:
+        self.random = random.Random(seed)  # noqa: S311 - a run is to be repeated
+        self.now, self.cut_at, self.store = 0.0, 0.0, MemoryStore()
+        self.machines, self.rings = (Machine(1), Machine(2)), itertools.count(8, 4)
+        self.due: list[tuple[float, int, Callable[[], object]]] = []
+        self.ids, self.words = itertools.count(), Counter[str]()
+        self.late = self.random.choice((0.2, 2.0, 15.0))
+        # A few kinds in each run: all at once undo each other before a lease has run out.
+        self.kinds, self.pause = ["aws", *self.random.sample(KINDS, 3)], self.random.choice((3, 15))
+        if self.random.random() < 0.7:
+            self.join(whole=False)
+        for number in (1, 2):
+            self.store.register("web", node(number, None), (address(),))
+
+    @property
+    def now_ms(self) -> int:
+        return NOW + int(1000 * self.now)
+
+    @property
+    def quorate(self) -> list[int]:
+        """Who is alone, and has the vote."""
+        return [m.number for m in self.machines if not m.whole and self.now < m.counted_until]
+
+    def later(self, act: Callable[[], object]) -> None:
+        delay = self.late * self.random.random() ** 4
+        heapq.heappush(self.due, (self.now + delay, next(self.ids), act))
+
+    def run(self, seconds: float, *, faults: bool) -> None:
+        for _ in range(int(seconds / TICK)):
+            self.now += TICK
+            if faults and self.random.random() < TICK / self.pause:
+                self.fault(self.random.choice(self.machines))
+            while self.due and self.due[0][0] <= self.now:
+                heapq.heappop(self.due)[2]()
+            for machine in self.machines:
+                if machine.powered and not machine.hung:
+                    self.step(machine)
+            assert len(self.quorate) <= 1, f"two votes after {self.now} s"
+
+    def fault(self, m: Machine) -> None:
+        kind = self.random.choice(self.kinds)
+        if kind == "ring" and all(each.powered for each in self.machines):
+            self.join(whole=not m.whole)
+        elif kind == "power":
+            self.switch(m)
+        elif kind == "restart" or (kind == "hung" and m.hung):
+            m.lease, m.status, m.order, m.hung = Lease(), None, (m.order[0] + 1, 0), False
+        elif kind in ("aws", "mend"):
+            m.sends = m.hears = kind == "mend" or not m.sends
+        elif kind != "ring":
+            setattr(m, kind, not getattr(m, kind))
+
+    def join(self, *, whole: bool) -> None:
+        ring, self.cut_at = next(self.rings), self.now
+        for m in self.machines:
+            m.ring, m.whole, m.counted_until = ring, whole, NEVER
+
+    def switch(self, m: Machine) -> None:
+        m.powered, m.counted_until = not m.powered, NEVER
+        if m.whole:
+            self.join(whole=False)
+        if m.powered:
+            m.lease, m.status, m.order, m.hung = Lease(), None, (m.order[0] + 1, 0), False
+            m.ring = next(self.rings)
+
+    def step(self, m: Machine) -> None:
+        lost = () if m.whole else (f"n{3 - m.number}",)
+        view = PacemakerView(lost=frozenset(lost))
+        s = Sight(f"n{m.number}", instance_id(m.number), self.now, view, status=m.status)
+        casts = m.lease.casts(s, m.ring, m.order, whole=m.whole)
+        if m.lease.word != OPEN:
+            m.counted_until = self.now + DEVICE_TIMEOUT_MS / 1000 if casts else NEVER
+        if m.lease.ballot == m.sent[0] and self.now - m.sent[1] < 1:
+            return
+        report = node_report(
+            m.number,
+            incarnation=m.order[0],
+            seq=m.order[1],
+            lost=lost,
+            suspects=tuple(Suspect(name, int(1000 * (self.now - self.cut_at))) for name in lost),
+            state="started" if m.number == 1 and not m.failed else "stopped",
+            could_run=not m.failed,
+            next_report_within_ms=1000,
+            ballot=m.lease.ballot,
+        )
+        m.order, m.sent = (m.order[0], m.order[1] + 1), (m.lease.ballot, self.now)
+        if m.sends:
+            self.later(partial(self.record, m, report))
+
+    def record(self, m: Machine, report: NodeReport) -> None:
+        written = self.store.record_report(report, self.now_ms)
+        if isinstance(written, Committed):
+            self.tell(m, written.snapshot)
+            # The function may stall between its decision and its write.
+            if count := votes.count(written.snapshot, POLICY, self.now_ms):
+                self.later(partial(self.commit, m, written.snapshot, count))
+
+    def commit(self, m: Machine, snapshot: Snapshot, count: votes.Count) -> None:
+        written = self.store.vote(snapshot, count, None)
+        if isinstance(written, Committed):
+            self.words.update(vote.word for vote in count.votes.values())
+            self.tell(m, written.snapshot)
+
+    def tell(self, m: Machine, snapshot: Snapshot) -> None:
+        def arrive(incarnation: int = m.order[0]) -> None:
+            if m.hears and m.order[0] == incarnation:
+                m.status = read_plain(from_snapshot(snapshot))
+
+        self.later(arrive)
+
+    def mend_all_but_the_ring(self) -> None:
+        self.late = 0.2
+        for m in self.machines:
+            if not m.powered:
+                self.switch(m)
+            m.sends, m.hears, m.hung, m.failed = True, True, False, False
+        if self.machines[0].whole:
+            self.join(whole=False)
+
+
+def test_never_two_halves_have_the_vote_and_one_has_it_once_aws_is_back() -> None:
+    words = Counter[str]()
+    for seed in range(SEEDS):
+        world = World(seed)
+        world.run(FAULTS_SECONDS, faults=True)
+        world.mend_all_but_the_ring()
+        world.run(CALM_SECONDS, faults=False)
+        assert len(world.quorate) == 1, seed
+        words += world.words
+    assert words.keys() >= {LENT, KEPT, REFUSED}
+
+
+def split() -> World:
+    """The ring is cut, and n1 has the address and the vote."""
+    world = World(0)
+    world.mend_all_but_the_ring()
+    world.run(5, faults=False)
+    assert world.quorate == [1]
+    return world
+
+
+def test_a_lease_ends_before_the_other_half_gets_the_vote() -> None:
+    world = split()
+    world.machines[0].sends = False
+    for seconds, quorate in ((15, [1]), (10, []), (10, [2])):
+        world.run(seconds, faults=False)
+        assert world.quorate == quorate
+
+
+def test_a_lone_survivor_keeps_the_vote_without_aws() -> None:
+    world = split()
+    survivor, peer = world.machines
+    world.switch(peer)
+    world.run(35, faults=False)
+    survivor.sends = survivor.hears = False
+    world.switch(peer)
+    world.run(120, faults=False)
+    assert world.quorate == [1]
+
+
+def test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too() -> None:
+    world = split()
+    holder, standby = world.machines
+    holder.sends = standby.sends = False
+    world.run(60, faults=False)
+    standby.sends = True
+    world.run(8, faults=False)
+    holder.sends = True
+    world.run(20, faults=False)
+    assert world.quorate == [1]
+
+
+def test_a_winner_whose_service_has_failed_hands_the_vote_over_once() -> None:
+    world = split()
+    world.machines[0].failed = True
+    world.run(15, faults=False)
+    for _ in range(60):
+        assert world.quorate == [2]
+        world.run(1, faults=False)
+
+
+def _never_keeps(node: Node) -> Ballot:
+    return ((node.report and node.report.ballot) or Ballot())._replace(keeps=False)
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "value", "test"),
+    [
+        (votes, "LAPSE_MS", 15_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (voter, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (Node, "ballot", property(_never_keeps), test_a_lone_survivor_keeps_the_vote_without_aws),
+        (voter, "BACK_SECONDS", 0, test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too),
+    ],
+    ids=["early lapse", "long lease", "keeping is ignored", "all look silent after an outage"],
+)
+def test_a_planted_bug_is_found(
+    monkeypatch: pytest.MonkeyPatch,
+    module: object,
+    name: str,
+    value: object,
+    test: Callable[[], None],
+) -> None:
+    monkeypatch.setattr(module, name, value)
+    with pytest.raises(AssertionError):
+        test()
