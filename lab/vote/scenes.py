@@ -34,7 +34,7 @@ _MOMENTS = ("", "A processor failed", "A new membership")
 
 
 def _watch(s: Stage, *nodes: str) -> None:
-    s.wait(lambda: all(s.corosync_said(node, _NOTICED) for node in nodes), "Corosync notices")
+    s.wait(lambda: all(s.logged(node, _NOTICED) for node in nodes), "Corosync notices")
     time.sleep(_WATCH_SECONDS)
 
 
@@ -127,7 +127,10 @@ def alone(s: Stage, _number: int) -> None:
     s.note(_STOPS, s.stops(s.active, DB, CLONE, LOOSE), 0)
     s.begin("EC2 calls the standby off, then the arbiter is away for 25 s")
     aws.set_instance_state(peer, "stopped")
-    time.sleep(_PAST_THE_LEASE_SECONDS / 2)  # the survivor learns of it with its next report
+    if s.has_vote:
+        kept = s.wait(lambda: s.logged(s.active, "answer=kept"), "the survivor may keep the vote")
+        s.note("seconds until the vote is kept", kept)
+        time.sleep(_SYNC_SECONDS)  # the survivor confirms it with its next report
     s.arbiter(away=True)
     time.sleep(_PAST_THE_LEASE_SECONDS)
     s.note(_STOPS, s.stops(s.active, DB, CLONE, LOOSE), 0)
@@ -150,7 +153,7 @@ def agent_fails(s: Stage, number: int, *, hangs: bool) -> None:
     agents = node.pids("eip-agent")
     s.begin(f"link cut, the active node's agent {'hangs' if hangs else 'is killed'}")
     s.cluster.partition(s.standby)
-    s.wait(lambda: s.corosync_said(s.active, moment), f"Corosync says: {moment}", 0.005)
+    s.wait(lambda: s.logged(s.active, moment), f"Corosync says: {moment}", 0.005)
     for pid in agents:
         os.kill(pid, signal.SIGSTOP if hangs else signal.SIGKILL)
     time.sleep(out)
@@ -163,7 +166,10 @@ def agent_fails(s: Stage, number: int, *, hangs: bool) -> None:
         s.wait(lambda: any(map(s.has_all, s.cluster.nodes)), "one node runs everything")
     # A frozen node stops nothing until its agent is back and has been refused the vote.
     _copies(s, (_SYNC_SECONDS + LOSER_SECONDS) + (out if s.column == "freeze" else 0))
-    s.note("stops of the database", len(record_of(s.cluster, DB, s.began).stops))
+    record = record_of(s.cluster, DB, s.began)
+    s.note("stops of the database", len(record.stops))
+    if record.starts:
+        s.note("seconds until a start, where there is one", record.starts[0][0] - s.began)
 
 
 def _of_unit(setting: str) -> int:

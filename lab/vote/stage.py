@@ -10,6 +10,7 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from lab.cluster.protocol import ClusterError
 from lab.real_site import Place, boot_agent, install, real_cluster, site_of, start_agent
@@ -39,17 +40,19 @@ class Stage:
         self.result, self.scene, self.is_calm = Result(), "set-up", False
         self.began = self.linked_at = time.monotonic()
         self._address_since: float | None = None
-        self._log_sizes: dict[str, int] = {}
+        self._log_sizes: dict[Path, int] = {}
 
     def begin(self, scene: str) -> None:
         """From now on, figures and misses are this scene's, and seconds count from now."""
         self.scene, self.is_calm = scene, False
         self._address_since = self.site.running_since(self.active)
-        self._log_sizes = {node: len(self._corosync_log(node)) for node in self.cluster.nodes}
+        self._log_sizes = {
+            log: log.stat().st_size for node in self.cluster.nodes for log in self._logs(node)
+        }
         self.began = time.monotonic()
 
     def note(self, figure: str, value: float, at_most: float | None = None) -> None:
-        """Notes a figure; the name of one that is a time begins with `seconds`."""
+        """Notes a figure. Over a limit of 0 it is a miss; over another limit, a time, late."""
         self.result.figures.setdefault(self.scene, {})[figure] = round(value, 2)
         if at_most is not None and value > at_most:
             kind = self.result.late if at_most else self.result.missed
@@ -95,12 +98,14 @@ class Stage:
             had_address and self.site.running_since(node) != self._address_since
         )
 
-    def corosync_said(self, node: str, words: str) -> bool:
-        """Whether Corosync has logged this there since the scene began."""
-        return words.encode() in self._corosync_log(node)[self._log_sizes[node] :]
+    def logged(self, node: str, words: str) -> bool:
+        """Whether Corosync or the agent has logged this there since the scene began."""
+        news = (log.read_bytes()[self._log_sizes[log] :] for log in self._logs(node))
+        return any(words.encode() in new for new in news)
 
-    def _corosync_log(self, node: str) -> bytes:
-        return (self.cluster.node(node).disk / "var/log/corosync/corosync.log").read_bytes()
+    def _logs(self, node: str) -> tuple[Path, Path]:
+        corosync = self.cluster.node(node).disk / "var/log/corosync/corosync.log"
+        return corosync, self.site.agent_log(node)
 
     def votes(self, node: str) -> str:
         """What `corosync-quorumtool` says there."""
@@ -124,7 +129,10 @@ class Stage:
             if not self.cluster.node(node).powered:
                 self.cluster.power_on(node)
         self.linked_at = time.monotonic()
-        self.wait(lambda: self._placed() and self._idle(), "the cluster is whole and calm", 0.5)
+        try:
+            self.wait(lambda: not self._unrest(), "the cluster is whole and calm", 0.5)
+        except ClusterError as error:
+            raise ClusterError(f"{error}; {self._unrest()}") from error
         (self.active,), (self.standby,) = self.runs(DB), self.runs(LOOSE)
         self.is_calm = True
 
@@ -133,24 +141,29 @@ class Stage:
         is_spread = len(db) == len(loose) == 1 and db | loose == both == self.runs(CLONE)
         return is_spread and self.site.running_on() == [*db] == [self.site.world.holder()]
 
-    def _idle(self) -> bool:
-        first = self.cluster.nodes[0]
-        if self.has_vote and self.votes(first).count(" A,V,") != len(self.cluster.nodes):
-            return False
+    def _unrest(self) -> str:
+        """What shows that the cluster is not calm; empty if it is."""
+        first, size = self.cluster.nodes[0], len(self.cluster.nodes)
+        if not self._placed():
+            return "the services are not in their places"
+        if self.has_vote and (votes := self.votes(first)).count(" A,V,") != size:
+            return votes or "Corosync does not answer"
         view = self.cluster.view(first)
-        if view is None or not view.dc or len(view.online) != len(self.cluster.nodes):
-            return False
+        if view is None or not view.dc or len(view.online) != size:
+            return str(view)
         if view.failures:  # a ban would decide the next scene; `lab.rounds` judges who lifts it
             self.cluster.clean_up("eip")
-            return False
-        state = self.cluster.run(first, ["crmadmin", "--status", view.dc], check=False)
-        if "S_IDLE" not in state.stdout:
-            return False
-        status = status_of(self.place.aws)
-        seen = [
-            node.get("pacemaker") == "online" and not node["suspects"] for node in status["nodes"]
+            return str(view)
+        # Both are asked: after a heal, the CIB may name the wrong node as the DC for good.
+        ask = " & ".join(f"crmadmin --status {node}" for node in self.cluster.nodes)
+        states = self.cluster.run(first, ["sh", "-c", f"{ask}; wait"]).stdout
+        if "S_IDLE" not in states or "S_NOT_DC" not in states:
+            return states or "no controller answers"
+        nodes = status_of(self.place.aws)["nodes"]
+        well = [
+            node for node in nodes if node.get("pacemaker") == "online" and not node["suspects"]
         ]
-        return seen == [True, True] and self._placed()
+        return "" if len(well) == size and self._placed() else str(nodes)
 
 
 @contextlib.contextmanager
