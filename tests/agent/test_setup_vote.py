@@ -147,7 +147,7 @@ def test_a_file_that_corosync_rejects_replaces_nothing(node: FakeNode) -> None:
 def test_nothing_counts_on_the_vote_before_both_nodes_cast_it(node: FakeNode) -> None:
     node.corosync("A,V,NMW", "A,NV,NMW")
     status, said = node.setup()
-    assert (status, "not cast on n2: that agent or the stack is too old" in said) == (1, True)
+    assert (status, "not cast on n2.\nThat agent or the stack is too old" in said) == (1, True)
     assert not (node.folder / "loaded").exists()
     assert (node.has("freeze"), node.has("rsc-pattern")) == (False, False)
     node.corosync("A,V,NMW", "A,V,NMW")

@@ -93,8 +93,8 @@ class ThirdVote(Setup):
             raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
         if late:
             raise NoAnswerError(
-                f"The third vote is not cast on {late}: that agent or the stack is too old, or "
-                "they cannot reach each other.\nUpgrade both and type the command again. "
+                f"The third vote is not cast on {late}.\nThat agent or the stack is too old, or "
+                "they cannot reach each other. Correct that and type the command again.\n"
                 "To go back: eip-agent setup --third-vote off"
             )
 
