@@ -161,11 +161,12 @@ def agent_fails(s: Stage, number: int, *, hangs: bool) -> None:
         os.kill(pid, signal.SIGKILL)
     node.wake_entrances()
     start_agent(s.cluster, s.active)
+    back = s.wait(lambda: s.logged(s.active, "The agent is ready"), "the agent is back")
     _watch(s, s.active, s.standby)
     if s.has_vote:
         s.wait(lambda: any(map(s.has_all, s.cluster.nodes)), "one node runs everything")
     # A frozen node stops nothing until its agent is back and has been refused the vote.
-    _copies(s, (_SYNC_SECONDS + LOSER_SECONDS) + (out if s.column == "freeze" else 0))
+    _copies(s, LOSER_SECONDS + (back if s.column == "freeze" else _SYNC_SECONDS))
     record = record_of(s.cluster, DB, s.began)
     s.note("stops of the database", len(record.stops))
     if record.starts:
