@@ -137,7 +137,7 @@ class World:
             lost=lost,
             suspects=tuple(Suspect(name, int(1000 * (self.now - self.cut_at))) for name in lost),
             state="started" if m.number == 1 and not m.failed else "stopped",
-            could_run=not m.failed,
+            why_not="db has failed" if m.failed else "",
             next_report_within_ms=1000,
             ballot=m.lease.ballot,
         )

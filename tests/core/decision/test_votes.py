@@ -27,7 +27,7 @@ from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
 
 WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
 KEEPS = ALONE._replace(keeps=True)
-GAVE_UP: dict[str, Any] = {"could_run": False, "ballot": ALONE}
+GAVE_UP: dict[str, Any] = {"why_not": "db has failed (fail count 1)", "ballot": ALONE}
 FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
 
 
@@ -112,6 +112,41 @@ CASES = {
         with_n1(snapshot(standing_by(1, **GAVE_UP), asking(state="failed"))),
         LENT,
         REFUSED,
+    ),
+    "or it has had its turn": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP), asking(ballot=Ballot(12, 8, 1)))),
+        LENT,
+        REFUSED,
+    ),
+    "a winner in standby yields to the holder": (
+        with_n1(
+            snapshot(
+                standing_by(1, pacemaker_state="standby", ballot=ALONE),
+                asking(),
+                at=address(holder=N2),
+            )
+        ),
+        RECALLED,
+        REFUSED,
+    ),
+    "the address is disabled, and its holder has yet to ask": (
+        snapshot(standing_by(1, ballot=WHOLE), asking()),
+        None,
+        None,
+    ),
+    "the holder has left in a pause": (
+        replace(snapshot(going("stopped", holding()), asking()), paused_until_ms=NOW + 1),
+        None,
+        KEPT,
+    ),
+    "a new table knows only where the address is": (
+        snapshot(
+            holding(ballot=ALONE),
+            asking(),
+            at=address(holder=None, interface_id="eni-00000000000000002"),
+        ),
+        REFUSED,
+        LENT,
     ),
     "it only restarts": (with_n1(snapshot(standing_by(1, ballot=ALONE), asking())), LENT, REFUSED),
     "it gave the vote back": (

@@ -12,7 +12,7 @@ RUNBOOK = {
     "down": "down",
     "split-brain": "split-brain",
     "copies": "the-service-runs-twice",
-    "vote": "the-third-vote-is-away",
+    "vote": "do-not-stop-a-node-now",
     "node": "a-node-has-a-problem",
     "failover": "a-failover-would-not-work",
     "maintenance": "pacemaker-is-in-maintenance",

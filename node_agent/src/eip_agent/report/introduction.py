@@ -29,12 +29,12 @@ class Introduction:
 
     def step(self, s: Sight) -> None:
         """One look."""
-        # `freeze` stops nothing, so a constraint does, once the other half is known to go on.
-        lost = s.vote == REFUSED
+        heard = is_heard(s, self._settings)
+        # `freeze` stops nothing, so a constraint does, while the other half is known to go on.
+        lost = heard and s.vote == REFUSED
         if {self._outvoted, s.pacemaker.outvoted} != {lost}:
             self._outvoted, value = lost, "true" if lost else f"false@{s.now:.0f}"
             self._run(["--name", OUTVOTED, "--update", value])
-        heard = is_heard(s, self._settings)
         shown = s.instance_id in s.pacemaker.instances, s.node_name in s.pacemaker.heard
         if not is_seen_now(s) or shown == (True, heard):
             self._tried_at = NEVER

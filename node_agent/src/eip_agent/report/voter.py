@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from eip_contract.vote import KEPT, LEASE_MS, LENT, RECALLED, Ballot
+from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, Ballot
 
 from eip_agent.calls.commands import Say
 from eip_agent.calls.outcome import Outcome
@@ -22,13 +22,13 @@ from eip_agent.report.contents import is_heard
 from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
 
-SYNC_SECONDS = 3.0
-"""Corosync's `sync_timeout`: so long it keeps a new membership from Pacemaker, for the vote."""
 UNHEARD_SECONDS = 2.5
 """A node that is cut off gives up before the other one can get the vote, which takes 3 s."""
 BACK_SECONDS = 10.0
 """After an outage of AWS the other node may need so long to be heard as well."""
-_STEP_SECONDS, _OPEN_STEP_SECONDS, _TWO = 0.25, 0.02, 2
+_OPEN_SECONDS = DEVICE_TIMEOUT_MS / 1000
+"""While an answer may come, a no would be final. Corosync ends its own wait, by `sync_timeout`."""
+_STEP_SECONDS, _OPEN_STEP_SECONDS, _ALIVE_SECONDS, _TWO = 0.25, 0.02, 3.0, 2
 
 
 class Lease:
@@ -44,18 +44,12 @@ class Lease:
         """Whether the answers let this node vote; `word` is `OPEN` while Corosync is to wait."""
         ballot, status = self.ballot, s.status
         if ring != ballot.ring:
-            ballot, self._ring_at, self._until = (
-                Ballot(ring, ring if whole else ballot.whole),
-                s.now,
-                NEVER,
-            )
+            ballot = Ballot(ring, ring if whole else ballot.whole)
+            self._ring_at, self._until = s.now, NEVER
         heard = status.last_reports.get(s.instance_id, (0, 0)) if status else (0, 0)
         if heard >= self._awaited:
-            self._heard, self._heard_at, self._awaited = (
-                self._awaited,
-                self._awaited_at,
-                next_report,
-            )
+            self._heard, self._heard_at = self._awaited, self._awaited_at
+            self._awaited = next_report
         if self._awaited == next_report:
             self._awaited_at = s.now
         if not self.ballot.ring or (whole and not lost_peers(s)):
@@ -75,7 +69,7 @@ class Lease:
         self.ballot = ballot._replace(keeps=word == KEPT, back=is_back)
         casts = s.now < self._until or (word == KEPT and heard >= self._keeps_from)
         may_come = not (casts or whole or is_unheard) and word in ("", LENT, KEPT)
-        self.word = OPEN if may_come and s.now - self._ring_at < SYNC_SECONDS else word
+        self.word = OPEN if may_come and s.now - self._ring_at < _OPEN_SECONDS else word
         return casts
 
 
@@ -100,6 +94,7 @@ class Voter:
             # MemoryError: an old libffi makes no callback under MemoryDenyWriteExecute.
             except (OSError, MemoryError) as error:
                 self._voting.failed("votequorum", repr(error))
+                self._board.know(vote="", casts=False)
             time.sleep(_STEP_SECONDS)
         self._board.know(ballot=None, vote="", casts=False)
 
@@ -110,19 +105,20 @@ class Voter:
         with board.changed:
             s, next_report = board.sight(), self._reporter.next_order
         # The arbiter decides between two nodes only.
-        casts, word = (
-            lease.casts(s, ring if whole or nodes == _TWO else 0, next_report, whole=whole),
-            lease.word,
-        )
+        casts = lease.casts(s, ring if whole or nodes == _TWO else 0, next_report, whole=whole)
+        word = lease.word
         if whole:
             # It decides nothing now, but lets Corosync's own tools show whether it is there.
-            is_known = s.status is not None and s.instance_id in s.status.voters
-            casts = is_known and is_heard(s, self._settings) and not s.publish_trouble
+            is_known = s.status and s.instance_id in s.status.voters and not s.publish_trouble
+            casts = nodes < _TWO or bool(is_known and is_heard(s, self._settings))
         if word != OPEN:
             device.poll(casts=casts)
         # Only now: the arbiter takes a new ballot for the end of the old vote.
         facts = {"ballot": lease.ballot, "vote": word, "casts": casts}
-        if facts != {name: getattr(s, name) for name in facts} or s.now - s.voted_at > SYNC_SECONDS:
+        if (
+            facts != {name: getattr(s, name) for name in facts}
+            or s.now - s.voted_at > _ALIVE_SECONDS
+        ):
             board.know(**facts, voted_at=s.now)
         if (word, casts) != (s.vote, s.casts):
             self._say("The third vote", casts=casts, answer=word or "none", ring=ring, members=size)

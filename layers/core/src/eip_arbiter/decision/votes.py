@@ -21,7 +21,7 @@ from eip_arbiter.decision.snapshot import Node, Snapshot
 
 LAPSE_MS = LEASE_MS + DEVICE_TIMEOUT_MS
 TRIAL_MS = 15_000
-"""A Pacemaker that gains quorum waits 5 s, and its scheduler has to be asked again."""
+"""A Pacemaker that gains quorum waits 5 s, and may then take a while to start the service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +57,12 @@ def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     voter, vote = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
     rested_on = reports_of(snapshot, {snapshot.voter, case.address.holder or ""})
     if voter in alone and vote and vote.is_for(voter.ballot) and _stands(case, voter, asking):
-        word = RECALLED if _has_failed(case, voter, vote, asking) else _term(case, voter)
+        word = RECALLED if _is_to_yield(case, voter, vote, asking) else _term(case, voter)
         news = f"{voter.name} {_SAID[word]}" if word != vote.word else ""
         vote = vote._replace(word=word)
     else:
-        recalled = voter if vote and vote.word == RECALLED else None
-        asking.sort(key=lambda node: (node is recalled, node is not case.holder))
+        has_it = case.holder.interface_id if case.holder else case.address.interface_id
+        asking.sort(key=lambda node: (node.ballot.turn, node.interface_id != has_it))
         voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
         if voter is None:
             return Count({}, "", rested_on) if snapshot.votes else None
@@ -97,15 +97,20 @@ def _was_heard(case: Case, node: Node) -> bool:
 
 def _earned(case: Case, node: Node) -> str | None:
     """Why a vote that is free goes to this node, or None."""
-    if node is case.holder:
+    holder = case.holder
+    if node is holder:
         return f"it has {case.address.public_ip}"
-    if order := case.order_to(node):
-        return f"an operator ordered it (order {order.id})"
+    if holder and _is_out(holder):
+        return f"{holder.name} is off, or has left"
+    # Whatever a holder says of its address, it may run more, and is about to ask.
+    will_ask = holder and holder.ballot.ring and not holder.ballot.asks
+    if node.ballot.back or (will_ask and not case.holder_is_silent(node)):
+        return None
     asked = _AsIfClaimed(case.snapshot, case.address, case.policy, case.now_ms, node)
     grant = rules.first_of(rules.AUTOMATIC, asked)
-    if not isinstance(grant, Grant) or grant.holder != node.instance_id or node.ballot.back:
-        return None
-    return f"{grant.sentence.partition(': ')[2]}, as by {grant.rule}"
+    if isinstance(grant, Grant) and grant.holder == node.instance_id:
+        return f"{grant.sentence.partition(': ')[2]}, as by {grant.rule}"
+    return "an operator ordered it" if case.order_to(node) else None
 
 
 def _term(case: Case, voter: Node) -> str:
@@ -114,10 +119,11 @@ def _term(case: Case, voter: Node) -> str:
     return LENT if any(_was_heard(case, node) for node in others) else KEPT
 
 
-def _has_failed(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
-    """Whether the holder had its chance, its Pacemaker gave up, and the other could try."""
+def _is_to_yield(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
+    """Whether the node has had its chance and cannot serve, and the other has not had one."""
     state = voter.report and voter.report.resources.get(case.address.resource)
-    if not (voter is case.holder and case.holder_gave_up and state and state.could_run is False):
+    is_unable = case.unable(voter) or (state and "failed" in state.why_not)
+    if voter not in asking or case.claims(voter) or case.now_ms - vote.at_ms < TRIAL_MS:
         return False
-    able = (n for n in asking if n is not voter and not case.unable(n) and _earned(case, n))
-    return case.now_ms - vote.at_ms >= TRIAL_MS and any(able)
+    others = (n for n in asking if n is not voter and not (n.ballot.turn or case.unable(n)))
+    return bool(is_unable) and any(_earned(case, node) for node in others)

@@ -146,8 +146,6 @@ def _asks(case: Case, node: Node) -> bool:
 
 def _could_be_forced(case: Case, node: Node, word: Ec2Word) -> bool:
     said = chance(case, node)
-    if claims.outvoted(case.snapshot, node) and case.holder and case.holder.ballot.keeps:
-        return bool(absent(case, case.holder) and not absent(case, node))
     is_refused = node.instance_id in word.refusals or case.passed_over(node)
     if absent(case, node) or orders.obstacle(case, node, force=True) or is_refused:
         return False
