@@ -163,6 +163,8 @@ def the_lost_is_taken_over(story: Story) -> Iterator[str]:
     due = (put.kind_name == "stop" and is_its_turn) or (
         long_enough and lasted >= TAKEN_OVER_SECONDS
     )
+    if put.kind_name != "stop" and vote_judge.has_just_gained_quorum(story.facts, put.lifting_at):
+        return
     if due and not any(move.at <= put.lifting_at for move in story.facts.moves):
         yield f"nobody took over from {put.node} while {put} lasted"
 

@@ -15,6 +15,9 @@ LEARN_SECONDS = 6.0
 REJOIN_SECONDS = 6.0
 """After a fault Pacemaker finds the second copy only when it has joined the nodes and probed."""
 
+GAINED_SECONDS = 8.0
+"""Pacemaker waits 5 s after it has gained quorum; then the service and the address start."""
+
 LEARNING = "the loser learns it and stops"
 _CANNOT_STOP = {
     "freeze": "a machine is frozen",
@@ -69,6 +72,12 @@ def _at_once(facts: Facts, spans: Sequence[Span]) -> Iterator[tuple[str, float, 
         end = min(first.until, second.until, over)
         if second.since < end:
             yield first.node, second.since, end
+
+
+def has_just_gained_quorum(facts: Facts, at: float) -> bool:
+    """Whether the standby had the vote by then, but too late for its Pacemaker to take over."""
+    alone = facts.voting.quorate_alone if facts.voting else ()
+    return any(s.node != facts.holder and at - GAINED_SECONDS <= s.since <= at for s in alone)
 
 
 def one_copy_of_the_service(story: Story) -> Iterator[str]:

@@ -124,11 +124,13 @@ def voted(
     n2_since: float | None = None,
     policy: str = "freeze",
     alone: Sequence[str] = ("n2",),
+    *,
+    alone_since: float = 2.5,
 ) -> Facts:
     """The same round with the third vote: when the database ran, and who was quorate alone."""
     copies = [Span("n1", 0.0, BEGAN + n1_until)]
     copies += [] if n2_since is None else [Span("n2", BEGAN + n2_since, inf)]
-    quorate = tuple(Span(node, BEGAN + 2.5, BEGAN + 20) for node in alone)
+    quorate = tuple(Span(node, BEGAN + alone_since, BEGAN + 20) for node in alone)
     ended = dataclasses.replace(facts.end, seconds=20.0)
     return dataclasses.replace(facts, end=ended, voting=Voting(policy, tuple(copies), quorate))
 
@@ -137,6 +139,9 @@ CUT = put("partition", "n2", 0, 20)
 UNHEARD = put("aws_blackhole", "n1", 0, 14)
 POWER_LOSS = put("power_loss", "n1", 0, 8)
 GOOD = {
+    "a vote too late for a takeover": voted(
+        calm(put("power_loss", "n1", 0, 16)), 0.1, alone_since=13
+    ),
     "a cut in which the holder gets the vote": voted(calm(CUT), alone=["n1"]),
     "a cut in which nobody gets an answer": voted(calm(CUT, UNHEARD), alone=[]),
     "the same, where the policy stops all": voted(calm(CUT, UNHEARD), 4, None, "stop", []),
@@ -189,6 +194,14 @@ GOOD = {
 }
 TWICE = "one_copy_of_the_service"
 BAD = {
+    "a vote in time, and no takeover": (
+        "the_lost_is_taken_over",
+        voted(calm(put("power_loss", "n1", 0, 16)), 0.1),
+    ),
+    "no vote after a long power loss": (
+        "the_lost_is_taken_over",
+        voted(calm(put("power_loss", "n1", 0, 16)), 0.1, alone=[]),
+    ),
     "two copies in a cut": (TWICE, voted(takeover(CUT), 10, 3)),
     "two copies to the end": (TWICE, voted(takeover(put("partition", "n2", 0, 5)), inf, 3)),
     "two copies long after AWS is back": (
