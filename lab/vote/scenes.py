@@ -140,9 +140,10 @@ def alone(s: Stage, _number: int) -> None:
     s.begin("both boot without AWS")
     with ThreadPoolExecutor() as pool:
         list(pool.map(s.cluster.power_on, s.cluster.nodes))
-    both = set(s.cluster.nodes)
-    runs = s.wait(lambda: s.runs(DB) and s.runs(CLONE) == both, "the database and the clone run")
-    s.note("seconds until the database and the clone run", runs)
+    s.note("seconds until the database runs", s.wait(lambda: s.runs(DB), "the database runs"))
+    time.sleep(_SYNC_SECONDS)
+    # Not judged: Pacemaker may queue the clone behind the address, whose start waits for AWS.
+    s.note("copies of the clone", len(s.runs(CLONE)))
     s.note(_TWO, s.two_copies(), 0)
 
 

@@ -172,6 +172,8 @@ def stage_of(column: str) -> Iterator[Stage]:
     with real_cluster(quorum="" if column == "two_node" else QUORUM) as place:
         install(place)
         place.at_boot[place.at_boot.index(boot_agent)] = start_agent  # nobody asks for the page
+        # Pacemaker would take the other clusters' load for its own, and run one action at a time.
+        place.cluster.run("n1", ["crm_attribute", "-n", "load-threshold", "-v", "100000%"])
         if column != "two_node":
             count_on_the_vote(place.cluster, column)
         add_services(place.cluster, loose=True)
