@@ -47,7 +47,7 @@ CASES = {
     "the holder has yet to ask": (snapshot(holding(ballot=WHOLE), asking()), None, None),
     "the holder's agent is old": (snapshot(holding(), asking()), None, None),
     "the holder is silent": (SILENT, None, LENT),
-    "but not for 3 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_900)), None, None),
+    "but not for 2.5 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_500)), None, None),
     "but AWS was away": (snapshot(dead(), asking(ballot=ALONE._replace(back=True))), None, None),
     "but it is paused": (replace(SILENT, paused_until_ms=NOW + 1), None, None),
     "but n2 is nofailover": (snapshot(dead(), replace(asking(), nofailover=True)), None, None),

@@ -23,7 +23,7 @@ from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
 
 UNHEARD_SECONDS = 2.5
-"""A node that is cut off gives up before the other one can get the vote, which takes 3 s."""
+"""A node that is cut off gives up when the other one can get the vote."""
 BACK_SECONDS = 10.0
 """After an outage of AWS the other node may need so long to be heard as well."""
 _OPEN_SECONDS = DEVICE_TIMEOUT_MS / 1000

@@ -20,6 +20,8 @@ from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Node, Snapshot
 
 LAPSE_MS = LEASE_MS + DEVICE_TIMEOUT_MS
+SOONER_MS = 500
+"""A holder has this much less time than for an address: Corosync waits only 3 s for the answer."""
 TRIAL_MS = 15_000
 """A Pacemaker that gains quorum waits 5 s, and may then take a while to start the service."""
 
@@ -52,6 +54,7 @@ def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     asking = [node for node in alone if claims.is_fresh(node, now_ms)]
     if not snapshot.addresses or not (asking or snapshot.votes):
         return None
+    policy = replace(policy, answer_ms=policy.answer_ms - SOONER_MS)
     cases = (Case(free, address, policy, now_ms) for _, address in sorted(free.addresses.items()))
     case = min(cases, key=lambda each: (not each.holder, bool(each.holder_gave_up)))
     voter, vote = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
