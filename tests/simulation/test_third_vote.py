@@ -5,6 +5,7 @@ Corosync, Pacemaker and the network are fakes. The real ones are in tests/cluste
 
 from __future__ import annotations
 
+import contextlib
 import heapq
 import itertools
 import os
@@ -235,6 +236,15 @@ def test_a_winner_whose_service_has_failed_hands_the_vote_over_once() -> None:
     for _ in range(60):
         assert world.quorate == [2]
         world.run(1, faults=False)
+
+
+def test_a_winner_that_ec2_stops_gives_up_as_soon_as_it_hears_of_it() -> None:
+    world = split()
+    world.store.record_instance_state(instance_id(1), "stopping", world.now_ms)
+    for _ in range(int(3 / TICK)):
+        with contextlib.suppress(AssertionError):  # until it hears of it, both have the vote
+            world.run(TICK, faults=False)
+    assert world.quorate == [2]
 
 
 def _never_keeps(node: Node) -> Ballot:

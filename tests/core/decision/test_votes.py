@@ -75,7 +75,7 @@ CASES = {
     ),
     "but by EC2's word": (
         with_n1(snapshot(going("stopped", dead(ballot=KEEPS)), asking())),
-        None,
+        REFUSED,
         KEPT,
     ),
     "or by force": (
@@ -147,6 +147,11 @@ CASES = {
         ),
         REFUSED,
         LENT,
+    ),
+    "EC2 stops a winner that still asks": (
+        with_n1(snapshot(going("stopping", holding(ballot=ALONE)), asking())),
+        REFUSED,
+        KEPT,
     ),
     "it only restarts": (with_n1(snapshot(standing_by(1, ballot=ALONE), asking())), LENT, REFUSED),
     "it gave the vote back": (

@@ -5,6 +5,7 @@ A transient node attribute travels as far as Corosync's membership does, and is 
 
 from __future__ import annotations
 
+import math
 from syslog import LOG_WARNING
 
 from eip_contract.vote import REFUSED
@@ -16,7 +17,7 @@ from eip_agent.remember.sight import NEVER, Sight
 from eip_agent.report.contents import is_heard
 from eip_agent.settings import Settings
 
-_AGAIN_SECONDS = 30.0
+_AGAIN_SECONDS, _JOIN_SECONDS = 30.0, 10.0
 
 
 class Introduction:
@@ -24,7 +25,7 @@ class Introduction:
 
     def __init__(self, settings: Settings, attrd_updater: Run, say: Say) -> None:
         self._settings, self._run, self._say = settings, attrd_updater, say
-        self._outvoted = False
+        self._outvoted, self._repeat_at = False, math.inf
         self._tried_at, self._trouble = NEVER, ""
 
     def step(self, s: Sight) -> None:
@@ -32,7 +33,10 @@ class Introduction:
         heard = is_heard(s, self._settings)
         # `freeze` stops nothing, so a constraint does, while the other half is known to go on.
         lost = heard and s.vote == REFUSED
-        if {self._outvoted, s.pacemaker.outvoted} != {lost}:
+        # A write during a join can get lost on the DC alone, so that this node would not see it.
+        is_due = s.now >= self._repeat_at and is_seen_now(s)
+        if is_due or {self._outvoted, s.pacemaker.outvoted} != {lost}:
+            self._repeat_at = math.inf if is_due else s.now + _JOIN_SECONDS
             self._outvoted, value = lost, "true" if lost else f"false@{s.now:.0f}"
             self._run(["--name", OUTVOTED, "--update", value])
         shown = s.instance_id in s.pacemaker.instances, s.node_name in s.pacemaker.heard

@@ -59,9 +59,9 @@ class Lease:
         vote = status.votes.get(s.instance_id) if status else None
         word = vote.word if vote and vote.is_for(ballot) else ""
         # A read may be older than the one before it.
-        if word in (LENT, KEPT) and heard >= self._heard:
-            self._until = self._heard_at + LEASE_MS / 1000
-        elif word == RECALLED:
+        if word and heard >= self._heard:
+            self._until = self._heard_at + LEASE_MS / 1000 if word in (LENT, KEPT) else NEVER
+        if word == RECALLED:
             ballot, self._until = ballot._replace(turn=ballot.turn + 1), NEVER
         if not ballot.keeps:
             self._keeps_from = next_report

@@ -50,7 +50,7 @@ def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     """What changes of the answers, or None."""
     own, free = snapshot.own.values(), replace(snapshot, votes={})
     healed = max((n.ballot.whole for n in own if claims.is_fresh(n, now_ms)), default=0)
-    alone = [n for n in own if n.ballot.asks and n.ballot.ring > healed and not _is_out(n)]
+    alone = [n for n in own if n.ballot.asks and n.ballot.ring > healed]
     asking = [node for node in alone if claims.is_fresh(node, now_ms)]
     if not snapshot.addresses or not (asking or snapshot.votes):
         return None
@@ -91,7 +91,7 @@ def _is_out(node: Node) -> bool:
 def _stands(case: Case, voter: Node, asking: list[Node]) -> bool:
     """Whether the node may still be casting the vote; only a forced order overrules `keeps`."""
     is_kept = voter.ballot.keeps and not any(o and o.force for o in map(case.order_to, asking))
-    return is_kept or _was_heard(case, voter)
+    return not _is_out(voter) and (is_kept or _was_heard(case, voter))
 
 
 def _was_heard(case: Case, node: Node) -> bool:
@@ -101,8 +101,8 @@ def _was_heard(case: Case, node: Node) -> bool:
 def _earned(case: Case, node: Node) -> str | None:
     """Why a vote that is free goes to this node, or None."""
     holder = case.holder
-    if node is holder:
-        return f"it has {case.address.public_ip}"
+    if node is holder or _is_out(node):
+        return None if _is_out(node) else f"it has {case.address.public_ip}"
     if holder and _is_out(holder):
         return f"{holder.name} is off, or has left"
     # Whatever a holder says of its address, it may run more, and is about to ask.
