@@ -204,18 +204,20 @@ def functions_do_not_fail(story: Story) -> Iterator[str]:
     """No function fails, and nothing is a dead letter.
 
     A service that answers with errors may fail an invocation. So may a machine that let the
-    embedded AWS stand still: what nobody tries again is a dead letter then.
+    embedded AWS stand still. Nobody tries a report again: it is a dead letter then.
     """
     lost = 0
     for at, error in story.facts.function_errors:
         if story.stalled(at):
             lost += 1
-        elif not any(
+        elif any(
             put.kind_name in API_FAULTS
             and put.put_at <= at
             and put.lifted_at + SPEECH_SECONDS >= at
             for put in story.facts.puts
         ):
+            lost += error.startswith("Arbitrate:")
+        else:
             yield f"a function failed: {error}"
     if story.facts.end.dead_letters > lost:
         yield f"{story.facts.end.dead_letters} dead letters"

@@ -44,7 +44,10 @@ def add_services(cluster: RealCluster, address: str = "eip", *, loose: bool = Fa
     """
     agent = Path(__file__).with_name("service.sh")
     cluster.install("/usr/lib/ocf/resource.d/lab/service", agent, 0o755)
-    resources = f'{_service(DB)}<clone id="{CLONE}-clone">{_service(CLONE)}</clone>'
+    # As docs/nodes.md asks of whatever is colocated with the address.
+    twice = '<nvpair id="db-twice" name="multiple-active" value="stop_unexpected"/>'
+    resources = _service(DB, f'<meta_attributes id="db-meta">{twice}</meta_attributes>')
+    resources += f'<clone id="{CLONE}-clone">{_service(CLONE)}</clone>'
     constraints = (
         f'<rsc_colocation id="db-with" rsc="{DB}" with-rsc="{address}" score="INFINITY"/>'
         f'<rsc_order id="db-first" first="{DB}" then="{address}"/>'

@@ -48,3 +48,8 @@ def test_a_refusal_ends_when_the_arbiter_no_longer_hears_the_node() -> None:
 
 def test_a_ban_that_an_earlier_agent_left_is_lifted() -> None:
     assert written((0, {"shown": True})) == ["false@0"]
+
+
+def test_nothing_is_written_to_a_pacemaker_that_cannot_be_read() -> None:
+    """A write that an ACL denied left a broken status section, and the node could not shut down."""
+    assert written((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["true"]

@@ -34,8 +34,8 @@ class Introduction:
         # `freeze` stops nothing, so a constraint does, while the other half is known to go on.
         lost = heard and s.vote == REFUSED
         # A write during a join can get lost on the DC alone, so that this node would not see it.
-        is_due = s.now >= self._repeat_at and is_seen_now(s)
-        if is_due or {self._outvoted, s.pacemaker.outvoted} != {lost}:
+        is_due = s.now >= self._repeat_at
+        if is_seen_now(s) and (is_due or {self._outvoted, s.pacemaker.outvoted} != {lost}):
             self._repeat_at = math.inf if is_due else s.now + _JOIN_SECONDS
             self._outvoted, value = lost, "true" if lost else f"false@{s.now:.0f}"
             self._run(["--name", OUTVOTED, "--update", value])
