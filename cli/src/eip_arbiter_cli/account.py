@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from ipaddress import ip_address
 from typing import Any
 
@@ -73,10 +73,10 @@ class Account:
     context: Context
     cluster: str
     changes: list[tuple[str, Callable[[], Any]]] = field(default_factory=list)
-    _clients: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.policy = self.context.plane.outputs["NodePolicyArn"]
+        self._client = cache(self.context.plane.client)
 
     def call(self, service: str, operation: str, *, unless: str = "", **asked: Any) -> Any:
         """The answer, of all pages; None for the error code `unless`.
@@ -84,9 +84,7 @@ class Account:
         Raises:
             CommandError: AWS refuses, or does not answer.
         """
-        if service not in self._clients:
-            self._clients[service] = told(lambda: self.context.plane.client(service))
-        client = self._clients[service]
+        client = told(lambda: self._client(service))
 
         def once() -> Any:
             try:

@@ -7,6 +7,7 @@ import shlex
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -56,14 +57,11 @@ class Delivery:
             return [f"  write the installer of {agent} to {self.save}"]
         lines = [f"  keep {agent} for a day in your private bucket {self._bucket['Bucket']}"]
         ids = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
+        call, found = self.account.call, {}
         try:
-            found = (
-                {}
-                if paste
-                else self.account.call("ssm", "describe_instance_information", Filters=ids)
-            )
+            if not paste:
+                found = call("ssm", "describe_instance_information", Filters=ids)
         except DeniedError as error:
-            found = {}
             lines.append(f"  do without Systems Manager: {error}")
         known = found.get("InstanceInformationList", [])
         online = {each["InstanceId"] for each in known if each["PingStatus"] == "Online"}
@@ -108,16 +106,14 @@ class Delivery:
         call, plane, bucket = self.account.call, self.account.context.plane, self._bucket
         name, key = bucket["Bucket"], f"eip-agent-{__version__}-{sha256[:16]}.sh"
         expiry: dict[str, Any] = {**bucket, "LifecycleConfiguration": {"Rules": [_EXPIRY]}}
+        let_expire = partial(call, "s3", "put_bucket_lifecycle_configuration", **expiry)
         try:
-            if not call(
-                "s3", "put_bucket_lifecycle_configuration", unless="NoSuchBucket", **expiry
-            ):
-                place: dict[str, Any] = {
-                    "CreateBucketConfiguration": {"LocationConstraint": plane.region_name}
-                }
-                place = {} if plane.region_name == "us-east-1" else place
+            if not let_expire(unless="NoSuchBucket"):
+                place: dict[str, Any] = {}
+                if plane.region_name != "us-east-1":
+                    place["CreateBucketConfiguration"] = {"LocationConstraint": plane.region_name}
                 call("s3", "create_bucket", unless="BucketAlreadyOwnedByYou", Bucket=name, **place)
-                call("s3", "put_bucket_lifecycle_configuration", **expiry)
+                let_expire()
             call("s3", "put_object", Key=key, Body=file, **bucket)
             # The link has the operator's permissions: better fail here than on the node.
             call("s3", "get_object", Key=key, Range="bytes=0-0", **bucket)["Body"].close()

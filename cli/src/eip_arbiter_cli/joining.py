@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 from itertools import count, zip_longest
@@ -347,11 +348,11 @@ class _Look:
 
 def _destination(text: str) -> str:
     """An overlay address as its routes name it."""
-    try:
-        if text.startswith("pl-") or ip_network(text).num_addresses == 1:
-            return text if text.startswith("pl-") else str(ip_network(text))
-    except ValueError:
-        pass
+    if text.startswith("pl-"):
+        return text
+    with suppress(ValueError):
+        if (network := ip_network(text)).num_addresses == 1:
+            return str(network)
     raise refused(f"{text} is neither one IP address nor an Elastic IP in the stack's region")
 
 

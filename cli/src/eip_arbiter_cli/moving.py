@@ -25,6 +25,7 @@ _GOOD_LOOKS = 3
 _MOST_FAILURES = 10
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
+Json = Mapping[str, Any]
 
 _move_options = takes.together(
     takes.cluster_argument,
@@ -71,8 +72,6 @@ def failover(context: Context, /, **options: Any) -> Exit:
 def move(context: Context, /, **options: Any) -> Exit:
     """Move only the address, for a service outside Pacemaker."""
     wanted, _ = _confirmed(context, "move", options)
-    if wanted is None:
-        return Exit.OK
     answer = context.plane.ask("move", **wanted)
     context.show(answer)
     return _EXITS[answer["outcome"]]
@@ -92,16 +91,15 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) ->
     standing, it = address["order"], tables.named(address)
     if not standing:
         raise CommandError(f"no order stands for {it}", Exit.REFUSED)
-    context.confirm(f"Cancel the order of {it} {tables.order(standing)}?", yes=yes)
+    ends = f"{standing['id']}, until {tables.local(standing['until'])} at the latest"
+    context.confirm(f"Cancel the order of {it} to {standing['target']} ({ends})?", yes=yes)
     # What is cancelled is what was shown, not what somebody ordered meanwhile.
     asked |= {"resource": address["resource"], "order": asked["order"] or standing["id"]}
     context.show(context.plane.ask("cancel", cluster=name, by=who(), **asked))
 
 
-def _order(context: Context, verb: str, options: Mapping[str, Any]) -> Exit:
+def _order(context: Context, verb: str, options: Json) -> Exit:
     wanted, was_ok = _confirmed(context, verb, options)
-    if wanted is None:
-        return Exit.OK
     wanted["request_id"] = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
     began, said, failures = time.monotonic(), "", 0
     answer = context.plane.ask(verb, wait_seconds=0, **wanted)
@@ -141,10 +139,8 @@ def _wait_until_ok(plane: ControlPlane, cluster: str, until: float) -> None:
             good_looks = good_looks + 1 if is_ready and answer["state"] == "ok" else 0
 
 
-def _confirmed(
-    context: Context, verb: str, options: Mapping[str, Any]
-) -> tuple[dict[str, Any] | None, bool]:
-    """Shows the plan and asks. Gives the request, None after a dry run, and whether all was ok."""
+def _confirmed(context: Context, verb: str, options: Json) -> tuple[dict[str, Any], bool]:
+    """Shows the plan and asks; a dry run ends here. Gives the request, and whether all was ok."""
     plane, name = context.plane, context.cluster(options["cluster"])
     before = plane.ask("status", cluster=name)
     address = _address(before, options["resource"])
@@ -163,7 +159,7 @@ def _confirmed(
     else:
         _show_plan(context, before, address, would, warning)
     if options["dry_run"]:
-        return None, False
+        raise click.exceptions.Exit(Exit.OK)
     needs = "--yes" if options["target"] else f"--yes --to {wanted['target']}"
     context.confirm(f"Go on with this {verb}?", yes=options["yes"], needs=needs)
     said = {"force": options["force"], "by": who(), "reason": options["reason"]}
@@ -171,7 +167,7 @@ def _confirmed(
 
 
 def _rehearse(
-    plane: ControlPlane, verb: str, wanted: Mapping[str, Any], *, force: bool
+    plane: ControlPlane, verb: str, wanted: Json, *, force: bool
 ) -> tuple[dict[str, Any], str]:
     """What the order would do, and what speaks against it where it is forced."""
     try:
@@ -182,13 +178,7 @@ def _rehearse(
         return plane.ask(verb, dry_run=True, force=True, **wanted), str(refused)
 
 
-def _show_plan(
-    context: Context,
-    before: Mapping[str, Any],
-    address: Mapping[str, Any],
-    would: Mapping[str, Any],
-    warning: str,
-) -> None:
+def _show_plan(context: Context, before: Json, address: Json, would: Json, warning: str) -> None:
     """What is true now and what would happen, above the question."""
     context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
     for problem in (each for each in before["problems"] if not each["cause"]):
@@ -204,11 +194,9 @@ def _show_plan(
         context.tell("Open TCP connections to the address will break.")
 
 
-def _address(answer: Mapping[str, Any], resource: str | None) -> Mapping[str, Any]:
+def _address(answer: Json, resource: str | None) -> Json:
     """The address that is meant: of the named resource, or the only one."""
-    known: dict[str | None, Mapping[str, Any]] = {
-        address["resource"]: address for address in answer["addresses"]
-    }
+    known: dict[str | None, Json] = {each["resource"]: each for each in answer["addresses"]}
     if resource in known:
         return known[resource]
     if resource is None and len(known) == 1:
@@ -217,7 +205,7 @@ def _address(answer: Mapping[str, Any], resource: str | None) -> Mapping[str, An
     raise CommandError(f"{what}: it has {', '.join(map(str, known)) or 'no address'}", Exit.USAGE)
 
 
-def _other_node(answer: Mapping[str, Any], address: Mapping[str, Any]) -> str:
+def _other_node(answer: Json, address: Json) -> str:
     """The only node beside the holder."""
     others = [node["node"] for node in answer["nodes"] if node["node"] != address["holder"]]
     if len(others) == 1:

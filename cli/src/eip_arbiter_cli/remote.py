@@ -239,8 +239,7 @@ def told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
         said = f"no AWS credentials ({error}): set AWS_PROFILE or --profile, or `aws sso login`"
         raise CommandError(said, Exit.UNREACHABLE) from error
     except NoRegionError as error:
-        said = "no region: set AWS_REGION or --region"
-        raise CommandError(said, Exit.USAGE) from error
+        raise CommandError("no region: set AWS_REGION or --region", Exit.USAGE) from error
     except ProfileNotFound as error:
         raise CommandError(f"{error}", Exit.USAGE) from error
     except ClientError as error:

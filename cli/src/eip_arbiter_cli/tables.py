@@ -152,15 +152,6 @@ def plan(answer: Mapping[str, Any]) -> RenderableType:
     return table
 
 
-def order(standing: Mapping[str, Any] | None) -> str:
-    """A standing order in a few words; a dash for none."""
-    if not standing:
-        return "-"
-    until = local(standing["until"])
-    ends = f"{standing['id']}, until {until} at the latest"
-    return f"to {standing['target']} ({ends})"
-
-
 def local(moment: str) -> str:
     """The arbiter's ISO time in UTC as the time on this machine's clock, with its zone."""
     at = datetime.fromisoformat(moment.replace("Z", "+00:00")).astimezone()  # 3.9 knows no Z
