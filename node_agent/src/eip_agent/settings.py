@@ -181,7 +181,10 @@ def _value(field: dataclasses.Field[Any], text: str, problems: list[str]) -> obj
     if isinstance(field.default, float):
         return _seconds(field.name, text, problems)
     if isinstance(field.default, int):
-        return _count(field.name, text, problems)
+        if re.match(r"[1-9][0-9]?\Z", text, re.ASCII):
+            return int(text)
+        problems.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
+        return 1
     fits, what = field.metadata["fits"], field.metadata["what"]
     if what == _A_COMMAND and field.default and not text:
         problems.append(f"{field.name}: it is empty, and a command is needed")
@@ -202,13 +205,6 @@ def _seconds(name: str, text: str, problems: list[str]) -> float:
     return value
 
 
-def _count(name: str, text: str, problems: list[str]) -> int:
-    if not re.match(r"[1-9][0-9]?\Z", text, re.ASCII):
-        problems.append(f"{name}: {text!r} is not a whole number from 1 to 99")
-        return 1
-    return int(text)
-
-
 def _missing(s: Settings) -> list[str]:
     needed = {
         "cluster_id": "the value of the tag eip-arbiter:cluster",
@@ -221,8 +217,8 @@ def _missing(s: Settings) -> list[str]:
 def _unfitting(s: Settings) -> list[str]:
     """What values cannot be together, or by their size."""
     calm, alert, claim = s.calm_seconds, s.alert_seconds, s.claim_seconds
-    call, checks = s.connect_seconds + s.read_seconds, len(s.health_units + s.health_tcp)
-    checks += len(s.health_http)
+    call = s.connect_seconds + s.read_seconds
+    checks = len(s.health_units + s.health_tcp + s.health_http)
     watched = f"resources: it names {len(s.resources)}, and 1 to {MAX_RESOURCES} are allowed"
     health = f"health_units, health_tcp, health_http: {checks} in all, and {_MAX_CHECKS} at most"
     too_long = f"socket: {s.socket!r} is longer than {_MAX_SOCKET_PATH} bytes"

@@ -116,7 +116,7 @@ def known(**changes: Any) -> ClusterStatus:
     ("changes", "answer", "level", "says"),
     [
         ({"addresses": {}}, agent_says(), "failure", "no address for resource eip"),
-        ({"node_names": {PEER: "n2"}}, None, "failure", f"no report of {ME}"),
+        ({"node_names": {PEER: "n2"}}, {}, "failure", f"no report of {ME}"),
         (
             {"node_names": {PEER: "n2"}},
             agent_says(),
@@ -144,12 +144,12 @@ def known(**changes: Any) -> ClusterStatus:
         ({"last_reports": {ME: (3, 99)}}, agent_says(), "failure", "report 3.99"),
         ({"last_reports": {ME: (5, 0)}}, agent_says(), "failure", "ahead of 4.9"),
         ({"last_reports": {ME: (4, 9_000)}}, agent_says(), "failure", "ahead of 4.9"),
-        ({}, None, "warning", "not proven without an agent"),
+        ({}, {}, "warning", "not proven without an agent"),
         ({}, agent_says(report=None), "warning", "not proven"),
     ],
 )
 def test_what_the_control_plane_knows(
-    changes: dict[str, Any], answer: Mapping[str, Any] | None, level: str, says: str
+    changes: dict[str, Any], answer: Mapping[str, Any], level: str, says: str
 ) -> None:
     assert bad(region.judge_status(known(), SETTINGS, ME, agent_says())) == []
     found = only(region.judge_status(known(**changes), SETTINGS, ME, answer))
@@ -318,7 +318,7 @@ def test_without_a_region_in_the_settings_the_instances_own_is_asked(
     monkeypatch.setattr(MetadataService, "identity", lambda _self: identity)
     monkeypatch.setattr(region, "Channel", Unreachable)
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: False)
-    region.examine(dataclasses.replace(SETTINGS, region=written), None, None)
+    region.examine(dataclasses.replace(SETTINGS, region=written), None, {})
     assert {f"https://{name}.{asked}.amazonaws.com" for name in ("events", "dynamodb")} == {*tried}
 
 
@@ -337,7 +337,7 @@ def test_the_second_way_is_tried_with_the_last_report(
 ) -> None:
     node.region.dead = dead
     given = Settings(region="eu-central-1", function_url="" if url else f"{node.url}/")
-    answer = {"report": report().to_detail()} if reports else None
+    answer = {"report": report().to_detail()} if reports else {}
     keys: Any = SimpleNamespace(current=lambda: KEYS)
     found = try_second_way(given, keys, answer)
     assert (found.level, says in found.found) == (level, True)

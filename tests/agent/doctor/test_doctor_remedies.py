@@ -244,7 +244,7 @@ def test_a_role_without_keys_leaves_the_metadata_service_well(
 
     monkeypatch.setattr(MetadataService, "credentials", no_role)
     settings = dataclasses.replace(SETTINGS, metadata_endpoint=node.url)
-    findings = region.examine(settings, None, None)
+    findings = region.examine(settings, None, {})
     levels = {f.check: f.level for f in findings}
     assert (levels["Metadata service"], levels["Credentials"]) == ("ok", "failure")
     assert [f.check for f in findings].count("Metadata service") == 1

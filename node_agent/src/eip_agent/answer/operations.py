@@ -104,8 +104,7 @@ class Operations:
             reason=verdict.reason,
             after_seconds=f"{now - began:.2f}",
         )
-        outcome = "granted" if granted else "refused"
-        return {**self._told(verdict), "outcome": outcome}
+        return {**self._told(verdict), "outcome": "granted" if granted else "refused"}
 
     def _ban(self, resource: str) -> None:
         """Pacemaker bans this node for what it is told now: the next report must go on asking."""
@@ -232,17 +231,12 @@ class Operations:
             "ago_seconds": round(max(0.0, now - at), 1),
         }
 
-    def _ways(self) -> Mapping[str, str]:
-        """How each way of the reports does: `ok`, its trouble, or `none` where there is none."""
-        board = self._board
-        second = (board.calling.trouble or "ok") if self._publisher.second else "none"
-        return {"eventbridge": board.publishing.trouble or "ok", "function_url": second}
-
     def _describe(self) -> Mapping[str, Any]:
         """Everything that an operator may want to see."""
         s = self._board.sight()
         last, board = self._reporter.last, self._board
         status = s.status
+        second = (board.calling.trouble or "ok") if self._publisher.second else "none"
         return {
             "outcome": "ok",
             "version": __version__,
@@ -251,7 +245,7 @@ class Operations:
             "passed_over": self._reporter.passed_over,
             "taken": self._taken(s.now),
             "publishing": s.publish_trouble or "ok",
-            "ways": self._ways(),
+            "ways": {"eventbridge": board.publishing.trouble or "ok", "function_url": second},
             "looking": s.pacemaker_trouble or "ok",
             "reading": s.status_trouble or "ok",
             "metadata": board.asking_metadata.trouble or "ok",

@@ -25,17 +25,13 @@ def status(path: str, *, as_json: bool) -> str:
 def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
     """The lines of `eip-agent status`; text of other machines loses what a terminal would obey."""
     report = answer["report"]
-    lines = [f"agent        version {answer['version']}", *_wrong(answer)]
+    worst, *others = troubles(answer) or ["none that this agent can see"]
+    lines = [f"agent        version {answer['version']}", f"problems     {worst}"]
+    lines += [_INDENT + text for text in others]
     if report:
         lines += _sees(report) + _said(report, answer, now_epoch_ms)
     lines += _answered(answer)
     return "\n".join(map(printable, lines))
-
-
-def _wrong(answer: Mapping[str, Any]) -> list[str]:
-    """What is wrong, the worst first."""
-    first, *others = troubles(answer) or ["none that this agent can see"]
-    return [f"problems     {first}", *(_INDENT + text for text in others)]
 
 
 def _sees(report: Mapping[str, Any]) -> list[str]:

@@ -35,9 +35,7 @@ def troubles(answer: Mapping[str, Any]) -> list[str]:
     report = answer.get("report")
     if report is None:
         return [*found, "the agent has composed no report so far"]
-    found += _of_pacemaker(answer, report)
-    found += _of_the_node(answer, report)
-    return found
+    return [*found, *_of_pacemaker(answer, report), *_of_the_node(answer, report)]
 
 
 def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:

@@ -72,7 +72,6 @@ class Keys(Protocol):
 
     def current(self) -> Credentials:
         """Credentials to sign with now."""
-        ...
 
 
 class Endpoint:

@@ -50,11 +50,9 @@ def _faults(alert: ET.Element, name: str, socket: str) -> Iterator[tuple[str, st
         yield text, f"pcs alert update {name} path={ALERT_AGENT}"
     if _is_off(alert):
         yield f"{name} is switched off", f"pcs alert update {name} meta enabled=true"
-    left_out = _left_out(alert.find("select"))
-    if left_out:
+    if left_out := _left_out(alert.find("select")):
         text = f"{name} leaves out alerts of {' and '.join(left_out)}"
-        todo = f"cibadmin --delete --xpath \"//alert[@id='{name}']/select\""
-        yield text, todo
+        yield text, f"cibadmin --delete --xpath \"//alert[@id='{name}']/select\""
     recipients = alert.findall("recipient")
     if any(r.get("value") == socket and not _is_off(r) for r in recipients):
         return

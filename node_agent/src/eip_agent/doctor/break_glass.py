@@ -175,10 +175,9 @@ def _warning(view: PacemakerView) -> str:
     """Why Pacemaker here may start nothing at all."""
     if view.state != "online":
         return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
-    quorum = (
-        "There is no quorum here: unless no-quorum-policy is ignore, Pacemaker starts nothing. "
-    )
-    return "" if view.quorate else quorum
+    if view.quorate:
+        return ""
+    return "There is no quorum here: unless no-quorum-policy is ignore, Pacemaker starts nothing. "
 
 
 _ABOUT: Mapping[bool | None, str] = {

@@ -80,18 +80,17 @@ def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
 
 def _token(token_ms: int, consensus_ms: int) -> Finding:
     fastest = (token_ms + consensus_ms) / 1000
-    text = (
-        f"token {token_ms} ms: a lost node leaves the membership after {fastest:.1f} to"
-        f" {fastest + _ELECTION_MS / 1000:.1f} s"
-    )
+    check, slowest = "Corosync token", fastest + _ELECTION_MS / 1000
+    after = f"after {fastest:.1f} to {slowest:.1f} s"
+    text = f"token {token_ms} ms: a lost node leaves the membership {after}"
     if token_ms > _SLOW_TOKEN_MS:
-        return warning("Corosync token", text, "set token: 1000 in corosync.conf on all nodes")
+        return warning(check, text, "set token: 1000 in corosync.conf on all nodes")
     if token_ms < _NERVOUS_TOKEN_MS:
         todo = "set token: 1000 in corosync.conf: a pause of the machine must not look like a loss"
-        return warning("Corosync token", text, todo)
+        return warning(check, text, todo)
     if token_ms > _ADVISED_TOKEN_MS:
-        return note("Corosync token", text, "token: 1000 would notice it after 2.2 to 3.2 s")
-    return ok("Corosync token", text)
+        return note(check, text, "token: 1000 would notice it after 2.2 to 3.2 s")
+    return ok(check, text)
 
 
 def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:

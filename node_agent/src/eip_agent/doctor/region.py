@@ -33,6 +33,8 @@ from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.settings import Settings
 
 SERVICES = {"events": "EventBridge", "dynamodb": "DynamoDB"}
+Answer = Mapping[str, Any]
+"""The running agent's status; empty without an agent."""
 _OVERTAKEN = "stale"
 """The function's reason for refusing a report after which the agent has sent another."""
 _SENT_MEANWHILE = 1000
@@ -44,10 +46,8 @@ _CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.a
 _PROXIES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
 
 
-def examine(
-    settings: Settings, fixed: Credentials | None, answer: Mapping[str, Any] | None
-) -> list[Finding]:
-    """Asks the metadata service and AWS; `answer` is the running agent's status, if there is one.
+def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> list[Finding]:
+    """Asks the metadata service and AWS.
 
     Bounded: each question by the settings' own time-outs, and there are about ten of them.
     """
@@ -107,25 +107,23 @@ def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Chan
     return reached
 
 
-def try_second_way(settings: Settings, keyring: Keys, answer: Mapping[str, Any] | None) -> Finding:
+def try_second_way(settings: Settings, keyring: Keys, answer: Answer) -> Finding:
     """Sends the agent's last report once more: it changes nothing, and the state comes back."""
-    check, report = "Function URL", (answer or {}).get("report")
+    check, report = "Function URL", answer.get("report")
     if not settings.function_url:
         text = "there is none: while EventBridge does not deliver, no failover works"
         return note(check, text, "set `function_url` to the stack's output FunctionUrl")
     if not report:
         return note(check, "it is tried with the agent's last report, and there is none")
-    taken = ok(check, "the function's URL takes reports and answers with the state")
     try:
         Endpoint("lambda", "", settings, keyring, Clock()).call("", report)
     except ExchangeError as error:
-        if str(error).startswith(_OVERTAKEN):
-            return taken
-        text = f"the function's URL does not take reports: {error}"
-        todo = "compare `function_url` with the stack's output FunctionUrl; the way there is the"
-        todo += " internet's, and the role needs the stack's node policy"
-        return warning(check, text, todo)
-    return taken
+        if not str(error).startswith(_OVERTAKEN):
+            text = f"the function's URL does not take reports: {error}"
+            todo = "compare `function_url` with the stack's output FunctionUrl; the way there is"
+            todo += " the internet's, and the role needs the stack's node policy"
+            return warning(check, text, todo)
+    return ok(check, "the function's URL takes reports and answers with the state")
 
 
 def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:
@@ -245,7 +243,7 @@ def _read_table(
 
 
 def judge_status(
-    status: ClusterStatus, settings: Settings, instance_id: str, answer: Mapping[str, Any] | None
+    status: ClusterStatus, settings: Settings, instance_id: str, answer: Answer
 ) -> Iterator[Finding]:
     """Judges what the control plane knows of this node, of the others, and of its addresses."""
     yield from judge_addresses(status, settings, instance_id)
@@ -272,27 +270,22 @@ def judge_status(
     yield _taken_in(status.last_reports[instance_id], answer, others)
 
 
-def _unregistered(
-    settings: Settings, instance_id: str, answer: Mapping[str, Any] | None
-) -> Finding:
+def _unregistered(settings: Settings, instance_id: str, answer: Answer) -> Finding:
     tagged = f"{CLUSTER_TAG} = {settings.cluster_id}"
-    if not (answer and answer.get("reports_sent")):
+    if not answer.get("reports_sent"):
         text = f"the control plane has taken in no report of {instance_id}"
         return failure("Control plane", text, f"tag the instance: {tagged}, start its agent")
     text = f"EventBridge takes the reports of {instance_id}, but the control plane does not take"
     text += f" them in: EC2 does not have the instance tagged {tagged}, or had not a minute ago"
-    todo = f"tag the instance: aws ec2 create-tags --resources {instance_id} --tags"
-    todo += (
-        f" Key={CLUSTER_TAG},Value={settings.cluster_id}; else read the arbitrate function's log"
-    )
+    tag = f"Key={CLUSTER_TAG},Value={settings.cluster_id}"
+    todo = f"tag the instance: aws ec2 create-tags --resources {instance_id} --tags {tag}"
+    todo += "; else read the arbitrate function's log"
     return failure("Control plane", text, todo)
 
 
-def _taken_in(
-    last: tuple[int, int], answer: Mapping[str, Any] | None, others: list[str]
-) -> Finding:
+def _taken_in(last: tuple[int, int], answer: Answer, others: list[str]) -> Finding:
     """Whether reports arrive: what the control plane has last seen, against what was last sent."""
-    report = (answer or {}).get("report")
+    report = answer.get("report")
     seen = f"report {last[0]}.{last[1]} of this node"
     if not report:
         text = f"it has {seen}; whether the role may publish is not proven without an agent"

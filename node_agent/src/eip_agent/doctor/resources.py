@@ -118,15 +118,12 @@ def _enable(cib: Cib, part: str) -> str:
 
 def _manage(cib: Cib, part: str) -> str:
     if cib.meta(part, "maintenance").lower() in TRUE:
-        return _without(cib, part, "maintenance")
-    if cib.meta(part, "is-managed").lower() not in ("", *TRUE):
-        return _without(cib, part, "is-managed")
-    return "end the maintenance of the cluster or of the node that it runs on"
-
-
-def _without(cib: Cib, part: str, name: str) -> str:
-    of = _carrier(cib, part, name)
-    if of:
+        name = "maintenance"
+    elif cib.meta(part, "is-managed").lower() not in ("", *TRUE):
+        name = "is-managed"
+    else:
+        return "end the maintenance of the cluster or of the node that it runs on"
+    if of := _carrier(cib, part, name):
         return f"crm_resource --resource {of} --meta --delete-parameter {name}"
     return f"pcs resource defaults update {name}="
 

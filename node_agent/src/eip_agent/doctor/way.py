@@ -92,8 +92,7 @@ def _taken_away(f: Facts, own: str) -> Finding:
         return warning(CHECK, text, _ADVICE)
     text = f"by the public IPv4 address {own}, which EC2 takes away when the Elastic IP comes"
     text += " (unless its routes lead to AWS by a NAT gateway, which cannot be seen from here)"
-    why = _no_new_address(f)
-    if why:
+    if why := _no_new_address(f):
         return failure(CHECK, f"{text}; AWS gives it no new one afterwards, since {why}", _ADVICE)
     text += "; another one comes only minutes after the Elastic IP has left, and until then this"
     return warning(CHECK, f"{text} node can neither report nor take over", _ADVICE)

@@ -12,6 +12,7 @@ import time
 from typing import Callable
 
 from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.sockets import read_until
 
 LOOPBACK = "127.0.0.1"
 REQUEST_SECONDS, REQUEST_BYTES = 2.0, 8192
@@ -36,37 +37,18 @@ def serve(port: int, text: Callable[[], bytes], say: Callable[..., None]) -> Non
         while True:
             # A client that hung up, or was too slow, is no news.
             with contextlib.suppress(OSError), server.accept()[0] as connection:
-                connection.sendall(_answer(_read_head(connection), text))
+                head = read_until(b"\r\n\r\n", connection, REQUEST_SECONDS, REQUEST_BYTES)
+                connection.settimeout(REQUEST_SECONDS)
+                connection.sendall(_answer(head, text))
             time.sleep(_PAUSE_SECONDS)
 
 
 def _answer(request: bytes, text: Callable[[], bytes]) -> bytes:
     if request.startswith(b"GET /metrics "):
         status, body = "200 OK", text()
+    elif request.startswith(b"GET "):
+        status, body = "404 Not Found", b""
     else:
-        status, body = (
-            "404 Not Found" if request.startswith(b"GET ") else "501 Not Implemented",
-            b"",
-        )
+        status, body = "501 Not Implemented", b""
     head = f"HTTP/1.0 {status}\r\nContent-Type: {CONTENT_TYPE}\r\nContent-Length: {len(body)}"
     return f"{head}\r\n\r\n".encode() + body
-
-
-def _read_head(connection: socket.socket) -> bytes:
-    """The request up to its empty line.
-
-    Raises:
-        OSError: it took too long, in whatever parts it came.
-    """
-    deadline, head = time.monotonic() + REQUEST_SECONDS, b""
-    while b"\r\n\r\n" not in head and len(head) < REQUEST_BYTES:
-        left = deadline - time.monotonic()
-        if left <= 0:
-            raise TimeoutError
-        connection.settimeout(left)
-        part = connection.recv(REQUEST_BYTES - len(head))
-        if not part:
-            break
-        head += part
-    connection.settimeout(REQUEST_SECONDS)
-    return head

@@ -11,17 +11,15 @@ import os
 import threading
 import time
 from itertools import chain
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from eip_agent import __version__
+from eip_agent.calls.aws import Clock
 from eip_agent.calls.outcome import Outcome
 from eip_agent.metrics import figures
 from eip_agent.metrics.endpoint import serve
-
-if TYPE_CHECKING:
-    from eip_agent.calls.aws import Clock
-    from eip_agent.remember.board import Board
-    from eip_agent.settings import Settings
+from eip_agent.remember.board import Board
+from eip_agent.settings import Settings
 
 FILE_SECONDS = 15.0
 """As often as Prometheus commonly scrapes."""

@@ -8,18 +8,15 @@ name counters differently, so there are gauges only.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Optional
+from typing import Optional
 
 from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, ResourceState
 
+from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude import view
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
-from eip_agent.remember.sight import NEVER
+from eip_agent.remember.sight import NEVER, Sight
 from eip_agent.report import contents
-
-if TYPE_CHECKING:
-    from eip_agent.calls.outcome import Outcome
-    from eip_agent.remember.sight import Sight
 
 PREFIX = "eip_agent_"
 METRICS = {
@@ -101,7 +98,8 @@ def of_resources(s: Sight, resources: Iterable[str]) -> Iterator[Sample]:
         yield "grant_awaited", labels, None if state == "unknown" else name in awaiting
         chance = contents.with_chance(s, name, ResourceState(state, 0))
         yield "resource_could_run", labels, chance.could_run
-        yield "failover_possible", labels, _known(chance.next_node)
+        to = chance.next_node
+        yield "failover_possible", labels, None if to is None else bool(to)
         yield from _of_address(s, name)
 
 
@@ -132,12 +130,6 @@ def _is_current(s: Sight) -> bool:
 def _states(
     metric: str, labels: Mapping[str, str], state: str, all_states: Iterable[str]
 ) -> Iterator[Sample]:
-    if state != "unknown":
-        for each in all_states:
-            if each != "unknown":
-                yield metric, {**labels, "state": each}, each == state
-
-
-def _known(next_node: str | None) -> bool | None:
-    """Whether there is a next node, None where nobody could say."""
-    return None if next_node is None else bool(next_node)
+    for each in all_states:
+        if "unknown" not in (state, each):
+            yield metric, {**labels, "state": each}, each == state
