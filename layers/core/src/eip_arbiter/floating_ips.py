@@ -27,18 +27,14 @@ class FloatingIps(Protocol):
         `take`: from wherever it is. Else EC2 refuses it where the address is anywhere by then.
         `told`: what EC2's descriptions show to be done was done under this grant.
         """
-        ...
 
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
     ) -> str | None:
         """The code with which EC2 would refuse `associate`, or None."""
-        ...
 
     def disassociate(self, association_id: str) -> None:
         """Removes this association only; one that is gone already is no error."""
-        ...
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """Where EC2 says that the address is, asked after so long."""
-        ...

@@ -83,18 +83,14 @@ class Preflight(Protocol):
 
     def surveyed(self) -> Surveyed:
         """All tagged addresses and where they are."""
-        ...
 
     def instances(self) -> Mapping[str, tuple[str, Node]]:
         """The cluster and the facts of all tagged instances, by instance id."""
-        ...
 
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
     ) -> str | None:
         """Why EC2 would refuse to associate the address there, or None."""
-        ...
 
     def reached(self, cluster_id: str) -> Mapping[str, bool]:
         """Who reaches the addresses by routes, in sentences, each with whether that is fine."""
-        ...

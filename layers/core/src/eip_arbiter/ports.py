@@ -78,15 +78,12 @@ class Store(Protocol):
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
         """Keeps a report if it is newer than the node's last one, and how late it came."""
-        ...
 
     def record_instance_state(self, instance_id: str, state: str, at_ms: int) -> Snapshot | None:
         """Keeps EC2's word about an instance; None if the instance belongs to no cluster."""
-        ...
 
     def read(self, cluster_id: str) -> Snapshot | None:
         """The newest state of a cluster, None if it is not registered."""
-        ...
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
         """Adds or refreshes a node; takes the addresses where the state has none at all.
@@ -97,23 +94,19 @@ class Store(Protocol):
         Returns:
             The cluster that the instance was registered for before, the same one included.
         """
-        ...
 
     def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
         """Writes who belongs to the cluster, if the version still holds."""
-        ...
 
     def vote(
         self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
     ) -> Committed | LostRace:
         """Writes who has the third vote, if the version and the reports still hold."""
-        ...
 
     def readdress(
         self, snapshot: Snapshot, addresses: Mapping[str, Address]
     ) -> Committed | LostRace:
         """Writes all addresses of a cluster anew, by resource, if the version still holds."""
-        ...
 
     def forget(
         self, snapshot: Snapshot, instance_ids: Collection[str], line: HistoryEntry | None = None
@@ -122,7 +115,6 @@ class Store(Protocol):
 
         What one of them holds is with nobody then, and settled where EC2 was last known to have it.
         """
-        ...
 
     def commit(
         self,
@@ -133,7 +125,6 @@ class Store(Protocol):
         told: Collection[int] = (),
     ) -> Committed | LostRace:
         """Writes an address if the version and the reports are still those of the snapshot."""
-        ...
 
     def settle(
         self, snapshot: Snapshot, address: Address, told: Collection[int] = ()
@@ -143,7 +134,6 @@ class Store(Protocol):
         A move is known by its term, when it was granted, and its deadline, which whoever takes it
         over renews.
         """
-        ...
 
     def pause(
         self,
@@ -153,15 +143,12 @@ class Store(Protocol):
         said: PauseSaid = NOTHING_SAID,
     ) -> Committed | LostRace:
         """Writes until when the cluster is paused, 0 to resume, if the version still holds."""
-        ...
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Adds a line to the history; the first writing of a line stays."""
-        ...
 
     def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,12 +189,8 @@ class MoveFailedError(Exception):
 
         It was asked, had time and calls left, and said no to this node.
         """
-        return self.refused and self.code not in (
-            *THROTTLED,
-            NOT_FREE,
-            NOT_CHANGED,
-            "DeadlineTooNear",
-        )
+        for_any_node = (*THROTTLED, NOT_FREE, NOT_CHANGED, "DeadlineTooNear")
+        return self.refused and self.code not in for_any_node
 
 
 class Inventory(Protocol):
@@ -222,15 +205,12 @@ class Inventory(Protocol):
         All its Elastic IPs count as its own: whose they are is not known here.
         None for an instance that EC2 does not know, or no interface of it: it is terminated.
         """
-        ...
 
     def addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """The addresses that are tagged for the cluster, with their present associations."""
-        ...
 
     def siblings(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
         """The interfaces of all instances with the cluster's tag and the profile of such a node."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,20 +257,15 @@ class Telemetry(Protocol):
 
     def decided(self, rule: str, sentence: str, **fields: Any) -> None:
         """A decision that changed something, or refused something for the first time."""
-        ...
 
     def kept(self, rule: str, sentence: str, **fields: Any) -> None:
         """A decision that changed nothing although something is going on."""
-        ...
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
         """Adds to a metric of the cluster."""
-        ...
 
     def rejected(self, reason: str, sentence: str, **fields: Any) -> None:
         """An input that changed no state."""
-        ...
 
     def failed(self, sentence: str, **fields: Any) -> None:
         """Something that a person has to look at if it stays."""
-        ...

@@ -68,14 +68,11 @@ class DynamoDbMemory(StateTable):
             "SET": [f"#{value[1:]} = {value}" for value in given],
             "REMOVE": [a for a, name in names.items() if not values[name]],
         }
+        pk = key.cluster_partition_key(cluster_id)
+        update = " ".join(f"{do} {', '.join(to)}" for do, to in actions.items() if to)
         request: dict[str, Any] = {
-            "Key": {
-                "pk": {"S": key.cluster_partition_key(cluster_id)},
-                "sk": {"S": key.WATCH_SORT_KEY},
-            },
-            "UpdateExpression": " ".join(
-                f"{do} {', '.join(to)}" for do, to in actions.items() if to
-            ),
+            "Key": {"pk": {"S": pk}, "sk": {"S": key.WATCH_SORT_KEY}},
+            "UpdateExpression": update,
             "ExpressionAttributeNames": names,
         }
         if given:
@@ -125,7 +122,5 @@ def _word(item: dict[str, Any], target: str) -> Outside | None:
     why = item.get(f"{target} why", "")
     at_ms = item[f"{target} looked"]
     since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
-    times = at_ms, since_ms
-    if not isinstance(why, str) or not all(isinstance(each, int) for each in times):
-        return None
-    return Outside(at_ms, since_ms, why)
+    fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
+    return Outside(at_ms, since_ms, why) if fits else None

@@ -19,15 +19,12 @@ class Kind(FloatingIps, Protocol):
 
     def knows(self, any_id: str) -> bool:
         """Whether an address or association with this id is of this kind."""
-        ...
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
-        ...
 
     def reached(self, cluster_id: str) -> dict[str, bool]:
         """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
-        ...
 
 
 class Kinds:
@@ -91,11 +88,7 @@ class Kinds:
 
     def reached(self, cluster_id: str) -> dict[str, bool]:
         """As `Kind`, of all kinds together."""
-        return {
-            sentence: fine
-            for kind in self._kinds
-            for sentence, fine in kind.reached(cluster_id).items()
-        }
+        return dict(each for kind in self._kinds for each in kind.reached(cluster_id).items())
 
     def _of(self, any_id: str) -> Kind:
         for kind in self._kinds:

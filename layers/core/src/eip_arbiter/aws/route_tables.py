@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2.type_defs import RouteTableTypeDef, RouteTypeDef
 
 KIND = "route"
+_DESTINATIONS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,14 +140,8 @@ def reach(address: Carried, of_vpc: Collection[RouteTableTypeDef]) -> tuple[str,
 
 
 def _route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
-    for route in table.get("Routes", []):
-        if destination in (
-            route.get("DestinationCidrBlock"),
-            route.get("DestinationIpv6CidrBlock"),
-            route.get("DestinationPrefixListId"),
-        ):
-            return route
-    return None
+    routes = table.get("Routes", [])
+    return next((route for route in routes if destination in map(route.get, _DESTINATIONS)), None)
 
 
 def _is_dead(table: RouteTableTypeDef, place: Place) -> bool:

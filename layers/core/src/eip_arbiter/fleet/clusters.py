@@ -35,23 +35,18 @@ class FleetReader(Protocol):
 
     def clusters(self) -> frozenset[str]:
         """Every cluster that the watch has seen."""
-        ...
 
     def read(self, cluster_ids: Sequence[str]) -> Iterable[Read]:
         """Each of them in its turn, whatever becomes of the others; many are read at once."""
-        ...
 
     def seen(self, cluster_id: str) -> Seen:
         """What the last look at the cluster found."""
-        ...
 
     def outside(self) -> Mapping[str, Outside]:
         """By public IP, what was seen from outside; nothing where nobody looks from there."""
-        ...
 
     def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """So many lines of the history at the most, the newest first."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)

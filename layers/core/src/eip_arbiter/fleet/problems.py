@@ -128,10 +128,8 @@ def _cause(problem: Problem, found: dict[str, Problem], kinds: list[str]) -> str
 def doing(case: Case, order: Order) -> str:
     """How far an order has come."""
     target, resource = case.snapshot.nodes.get(order.target), case.address.resource
-    progress, name = (
-        target.report.order if target and target.report else None,
-        case.name(order.target),
-    )
+    progress = target.report.order if target and target.report else None
+    name = case.name(order.target)
     if progress is None:
         return f"{name} has not seen the request yet"
     if progress.state == "seen":
@@ -207,9 +205,8 @@ class _Finder:
         holder = case.holder
         if holder is None or absent(case, holder) or not case.claims(holder):
             return
-        if apart := [
-            node.name for node in readiness.standbys(case) if readiness.is_apart(case, node)
-        ]:
+        apart = [node.name for node in readiness.standbys(case) if readiness.is_apart(case, node)]
+        if apart:
             fact = f"split-brain, {listed(apart)} cannot reach {holder.name}"
             why = f"{holder.name} keeps the address", "check the network between the nodes"
             rival = case.address.answers.get(case.address.rival or "")
@@ -236,10 +233,8 @@ class _Finder:
         case, outlook = served.case, served.outlook
         standbys, ill = readiness.standbys(case), ""
         for node in sorted(standbys, key=lambda node: is_meant_out(case, node, served.word)):
-            why, is_meant = (
-                outlook.reasons.get(node.instance_id),
-                is_meant_out(case, node, served.word),
-            )
+            why = outlook.reasons.get(node.instance_id)
+            is_meant = is_meant_out(case, node, served.word)
             # A spare that died is worth a page even while another one is left.
             matters = (
                 node.instance_id in outlook.blamed or absent(case, node) or cut_off(case, node)
@@ -270,9 +265,8 @@ class _Finder:
     def _of_the_cluster(self, case: Case) -> Iterator[Problem]:
         snapshot = self.snapshot
         if case.is_paused:
-            fact = (
-                f"automatic failover is paused until {until(snapshot.paused_until_ms, case.now_ms)}"
-            )
+            ends = until(snapshot.paused_until_ms, case.now_ms)
+            fact = f"automatic failover is paused until {ends}"
             who = [f"paused {snapshot.paused_by}"] if snapshot.paused_by else []
             yield self._problem("pause", "", fact, *who, request={"verb": "resume"})
         heard = [(n, n.report) for n in snapshot.own.values() if n.report and not absent(case, n)]

@@ -32,10 +32,8 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
     author = fields.author()
     snapshot = known_cluster(arbiter.store, fields)
     address, target = known_address(snapshot, resource), known_node(snapshot, name)
-    resource = address.resource
-    it = f"{address.public_ip} ({resource})"
-    lacks = target.lacks(address.private_ip_index)
-    if lacks:
+    resource, it = address.resource, narrating.named(address)
+    if lacks := target.lacks(address.private_ip_index):
         raise RefusedError(f"{it} cannot come to {target.name}, which {lacks}")
     private_ip = target.private_ip(address.private_ip_index)
     ec2 = move_command(address.allocation_id, target.interface_id, private_ip, region)

@@ -76,11 +76,8 @@ def _to_tag(snapshot: Snapshot, seen: Seen) -> Iterator[Check]:
     nodes = [node for node in snapshot.nodes.values() if node.instance_id in refused]
     if ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
         tag = f"Key={TAG_CLUSTER},Value={snapshot.cluster_id}"
-        yield (
-            "tags",
-            False,
-            f"A tag may be missing: aws ec2 create-tags --tags {tag} --resources {ids}",
-        )
+        command = f"aws ec2 create-tags --tags {tag} --resources {ids}"
+        yield "tags", False, f"A tag may be missing: {command}"
 
 
 def _fine(
@@ -100,8 +97,5 @@ def _fine(
     apart = "No two nodes have met yet, so each instance with the tag may get an address."
     yield "members", True, met if snapshot.membership.members else apart
     for each in (address for address in found.of(snapshot).addresses if address.advice):
-        yield (
-            "stack",
-            True,
-            f"A second stack could take {each.public_ip}. To prevent that: {each.advice}",
-        )
+        risk = f"A second stack could take {each.public_ip}."
+        yield "stack", True, f"{risk} To prevent that: {each.advice}"

@@ -40,7 +40,6 @@ class Silences(FleetReader, Clearing, Protocol):
 
     def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Notes until when, by the problems' keys; 0 ends a silence."""
-        ...
 
 
 @dataclass(frozen=True)
@@ -114,6 +113,7 @@ class Inspection:
             lines = _with_waiting(self.reader.newest(snapshot.cluster_id, limit), snapshot)[:limit]
         except StoreUnansweredError as error:
             raise RefusedError(f"the history cannot be read: {error}") from error
+        newest = (f"{clock(line.at_ms)}: {line.text}" for line in lines)
         return {
             "outcome": "ok",
             "cluster": snapshot.cluster_id,
@@ -128,9 +128,7 @@ class Inspection:
                 }
                 for line in lines
             ],
-            "sentence": f"{clock(lines[0].at_ms)}: {lines[0].text}"
-            if lines
-            else f"{snapshot.cluster_id} has no history yet",
+            "sentence": next(newest, f"{snapshot.cluster_id} has no history yet"),
         }
 
     def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
@@ -151,7 +149,7 @@ class Inspection:
 
 def _planned(served: Served, failed: Node) -> dict[str, Any]:
     case, outlook, address = served.case, served.outlook, served.case.address
-    it, holder = f"{address.public_ip} ({address.resource})", case.name(address.holder)
+    it, holder = narrating.named(address), case.name(address.holder)
     answer = {
         "resource": address.resource,
         "public_ip": address.public_ip,

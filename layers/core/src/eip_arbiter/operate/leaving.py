@@ -20,7 +20,6 @@ class Clearing(Protocol):
 
     def clear(self, snapshot: Snapshot) -> bool:
         """Makes its state blank and ends its silences; false if the version no longer holds."""
-        ...
 
 
 def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict[str, Any]:

@@ -57,10 +57,8 @@ def status(cluster: Cluster, snapshot: Snapshot) -> dict[str, Any]:
 
 def summary(cluster: Cluster) -> dict[str, Any]:
     """What both say of a cluster."""
-    paused = (
-        each.case.snapshot.paused_until_ms for each in cluster.addresses if each.case.is_paused
-    )
-    until_ms = next(paused, None)
+    cases = (each.case for each in cluster.addresses)
+    until_ms = next((case.snapshot.paused_until_ms for case in cases if case.is_paused), None)
     return {
         "cluster": cluster.cluster_id,
         "severity": cluster.severity,

@@ -8,6 +8,7 @@ Where the table does not answer that write, the outcome is `unknown`. `events/in
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from eip_contract.fields import shown
@@ -71,10 +72,8 @@ def operate(
 
 def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any]:
     for _ in range(TRIES - 1):
-        try:
+        with suppress(OvertakenError):
             return verb(payload)
-        except OvertakenError:
-            continue
     return verb(payload)
 
 
@@ -86,7 +85,7 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     snapshot = known_cluster(arbiter.store, fields)
     node = known_node(snapshot, name)
     for address in snapshot.addresses.values():
-        it = f"{address.public_ip} ({address.resource})"
+        it = narrating.named(address)
         if address.holder == node.instance_id:
             raise RefusedError(
                 f"{node.name} has {it}: `failover` or `move` it to another node first"

@@ -71,21 +71,19 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
 def ends_at_ms(fields: Request, now_ms: int, most_days: int) -> int:
     """When a pause or a silence ends: in so many `minutes`, or at a time with its zone."""
     by_time, by_minutes = fields.has("until"), fields.has("minutes")
-    if by_time and by_minutes:
-        fields.wrong("until is given beside minutes: only one can say when it ends")
-        return now_ms
     if not by_time:
         return now_ms + 60_000 * fields.whole("minutes", 1, most_days * 24 * 60)
+    if by_minutes:
+        fields.wrong("until is given beside minutes: only one can say when it ends")
+        return now_ms
     value = fields.payload["until"]
     try:
-        at = datetime.fromisoformat(value) if isinstance(value, str) else None
-    except ValueError:
+        at = datetime.fromisoformat(value)
+    except (TypeError, ValueError):
         at = None
-    if at is None:
-        fields.wrong(f"until is {shown(value)}: it is a time like {A_TIME}")
-        return now_ms
-    if at.tzinfo is None:
-        fields.wrong(f"until is {shown(value)}, which has no zone: it is a time like {A_TIME}")
+    if at is None or at.tzinfo is None:
+        lack = ", which has no zone" if at else ""
+        fields.wrong(f"until is {shown(value)}{lack}: it is a time like {A_TIME}")
         return now_ms
     until_ms = int(at.timestamp() * 1000)
     if until_ms <= now_ms:

@@ -93,8 +93,7 @@ class Request:
 
     def whole(self, name: str, low: int, high: int, default: int | None = None) -> int:
         """A whole number in the range."""
-        self._known.add(name)
-        value = self.payload.get(name, default)
+        value = self.payload[name] if self.has(name) else default
         # A bool is an int in Python, but not in JSON.
         if isinstance(value, int) and not isinstance(value, bool) and low <= value <= high:
             return value
@@ -103,8 +102,7 @@ class Request:
 
     def flag(self, name: str) -> bool:
         """A JSON boolean, false unless it is given."""
-        self._known.add(name)
-        value = self.payload.get(name, False)
+        value = self.payload[name] if self.has(name) else False
         if isinstance(value, bool):
             return value
         self._is_wrong(name, "it is true or false")
@@ -129,8 +127,7 @@ class Request:
     def _text(
         self, name: str, pattern: re.Pattern[str], means: str, bounds: str, default: str | None
     ) -> str:
-        self._known.add(name)
-        if name not in self.payload and default is not None:
+        if not self.has(name) and default is not None:
             return default
         value = self.payload.get(name)
         if isinstance(value, str) and pattern.match(value):

@@ -35,14 +35,10 @@ def without_mended(case: Case, ec2: Preflight) -> Note | None:
     A dry run that would say yes to the holder too does not see the reason, and proves nothing.
     """
     address, nodes = case.address, case.snapshot.nodes
-
-    def is_refused(node: Node) -> bool:
-        return bool(_dry_run(ec2, address, node))
-
     denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
-    if not (denied and address.is_denied and case.holder and is_refused(case.holder)):
+    if not (denied and address.is_denied and case.holder and _dry_run(ec2, address, case.holder)):
         return None
-    mended = next((i for i in denied if not is_refused(nodes[i])), None)
+    mended = next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
     answers = {i: answer for i, answer in address.answers.items() if i != mended}
     sentence = f"EC2 would move {address.public_ip} to {case.name(mended)} now"
     return Note("R031", sentence, (), answers, address.order) if mended else None

@@ -39,19 +39,15 @@ class WatchMemory(FleetReader, Protocol):
 
     def ran(self, at_ms: int) -> int:
         """Remembers this run; gives the time of the one before, 0 for none."""
-        ...
 
     def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are, even after their tags are gone."""
-        ...
 
     def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Notes until when problems are silenced, by their keys; 0 ends a silence."""
-        ...
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
         """Remembers what a look found, but not the silences, which operators write."""
-        ...
 
 
 @dataclass(frozen=True)

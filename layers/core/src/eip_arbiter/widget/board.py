@@ -37,7 +37,6 @@ class Zones(Protocol):
 
     def of(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
         """The Availability Zone of each instance, as far as EC2 tells."""
-        ...
 
 
 @dataclass(frozen=True)

@@ -51,13 +51,7 @@ class Buttons:
 
     def page(self, label: str, cluster_id: str = "") -> Element:
         """Leads to the page of a cluster, or to all of them."""
-        action = element(
-            "cwdb-action",
-            json.dumps({"cluster": cluster_id}),
-            action="call",
-            endpoint=self.widget_arn,
-        )
-        return element("span", _button(label, "link"), action)
+        return _button(label, "link", {"cluster": cluster_id}, endpoint=self.widget_arn)
 
     def cure(self, problem: Problem) -> list[Element]:
         """What ends a problem, where a button can; and for one that is told, its silence."""
@@ -80,16 +74,12 @@ class Buttons:
             # Pressed twice it is one order. With the page's time, a button is not dead for good.
             once = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
             payload |= {"request_id": once, "wait_seconds": 0}
-        action = element(
-            "cwdb-action",
-            json.dumps(payload),
-            action="call",
-            display="popup",
-            confirmation=f"{label}? {now} {does}",
-            endpoint=self.operate_arn,
-        )
-        return element("span", _button(label, "main" if "target" in request else ""), action)
+        asks = {"display": "popup", "confirmation": f"{label}? {now} {does}"}
+        look = "main" if "target" in request else ""
+        return _button(label, look, payload, **asks, endpoint=self.operate_arn)
 
 
-def _button(label: str, look: str) -> Element:
-    return element("span", element("button", label, type="button"), class_=look)
+def _button(label: str, look: str, payload: Mapping[str, Any], **how: str) -> Element:
+    button = element("span", element("button", label, type="button"), class_=look)
+    action = element("cwdb-action", json.dumps(payload), action="call", **how)
+    return element("span", button, action)

@@ -21,12 +21,8 @@ def element(tag: str, *children: str, **attributes: str) -> Element:
         f' {name.rstrip("_").replace("_", "-")}="{html.escape(value)}"'
         for name, value in attributes.items()
     )
-    return Element(f"<{tag}{shown}>{together(*children)}</{tag}>")
-
-
-def together(*children: str) -> Element:
-    """Several elements and texts, one after the other."""
-    return Element("".join(c if isinstance(c, Element) else html.escape(c) for c in children))
+    inner = "".join(c if isinstance(c, Element) else html.escape(c) for c in children)
+    return Element(f"<{tag}{shown}>{inner}</{tag}>")
 
 
 def table(

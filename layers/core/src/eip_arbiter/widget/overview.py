@@ -56,10 +56,8 @@ def _rows(cluster: Cluster, buttons: Buttons) -> list[Element]:
     """A line for each address; what is said of the cluster is on the first one."""
     name = element("th", buttons.page(cluster.cluster_id, cluster.cluster_id), scope="row")
     causes, empty = [each.text for each in cluster.problems if not each.cause], element("td")
-    more = (
-        [element("span", f" And {len(causes) - 1} more.", class_="dim thin")] if causes[1:] else []
-    )
-    worst = element("td", *causes[:1], *more, class_="all")
+    more = element("span", f" And {len(causes) - 1} more.", class_="dim thin") if causes[1:] else ""
+    worst = element("td", *causes[:1], more, class_="all")
     first, *further = [_address(each) for each in cluster.addresses] or [[empty] * 4]
     return [
         element("tr", element("td", state_word(cluster.severity)), name, *first, worst),

@@ -58,11 +58,8 @@ def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -
     ]
     top, parts, said = STEP * max(map(len, held), default=0) + 2, list[Element](), list[str]()
     for at, (node, addresses) in enumerate(zip(nodes, held, strict=True)):
-        left, zone, tone = (
-            2 + at * (WIDTH + GAP),
-            zones.get(node.instance_id, ""),
-            _tone(cluster, node),
-        )
+        left = 2 + at * (WIDTH + GAP)
+        zone, tone = zones.get(node.instance_id, ""), _tone(cluster, node)
         parts += [
             _box(left, top, HEIGHT, 6, f"node {tone}"),
             _text(called[node.instance_id], left + 10, top + 25, "name"),
@@ -80,11 +77,8 @@ def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -
         parts += [_text("✕", right - GAP // 2 - 5, y - 6, "t-bad")] if link == "cut" else []
         said.append(f"{a.name} and {b.name} {_LINKS[link]}.")
     width = 4 + max(len(nodes), 1) * (WIDTH + GAP) - GAP
-    # A small cluster is not blown up.
-    size = {
-        "viewBox": f"0 0 {width} {top + HEIGHT + 2}",
-        "style": f"max-width:{width * 11 // 10}px",
-    }
+    size = {"viewBox": f"0 0 {width} {top + HEIGHT + 2}"}
+    size["style"] = f"max-width:{width * 11 // 10}px"  # A small cluster is not blown up.
     return element("svg", element("title", " ".join(said)), *parts, role="img", **size)
 
 
