@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from collections.abc import Mapping
+from pathlib import Path
 
+from lab.cluster.node import Node
 from lab.real_site import start_agent
 from lab.rounds.place import Lab
 
@@ -26,14 +29,23 @@ def keep_agents_running(
 
     def is_gone(name: str) -> bool:
         node = lab.cluster.node(name)
-        running = not node.powered or node.pids("eip-agent")
+        running = not node.powered or node.pids("eip-agent") or _is_starting(node)
         return not running and not held.get(name)  # asked last: a fault may just have begun
 
     gone_before = set[str]()
     while not over.wait(AGENT_RESTART_SECONDS):
         gone = set(filter(is_gone, lab.cluster.nodes))
-        # Twice in a row: one that is being started is called Python for a moment.
+        # Twice in a row: systemd waits before it starts one again.
         for name in gone & gone_before:
             ended_by_itself.append(name)
             start_agent(lab.cluster, name)
         gone_before = gone - gone_before
+
+
+def _is_starting(node: Node) -> bool:
+    """An agent is called Python until it has loaded, which takes seconds on a busy machine."""
+    for pid in node.pids("python"):
+        with contextlib.suppress(OSError):
+            if b"eip-agent" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                return True
+    return False

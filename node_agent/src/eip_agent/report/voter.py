@@ -93,7 +93,7 @@ class Voter:
                     device.unregister()
             # MemoryError: an old libffi makes no callback under MemoryDenyWriteExecute.
             except (OSError, MemoryError) as error:
-                self._voting.failed("votequorum", repr(error))
+                self._voting.failed("votequorum", str(error) or "ctypes makes no callback")
                 self._board.know(vote="", casts=False)
             time.sleep(_STEP_SECONDS)
         self._board.know(ballot=None, vote="", casts=False)
