@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 SHOTS, DONE = EVENTS.with_name("shots"), EVENTS.with_name("shot")
 FAKE_FENCE_AGENT = f"""#!/bin/sh
 case $(cat) in
-*action=metadata*) echo '<resource-agent name="fence_fake"><parameters/><actions/></resource-agent>' ;;
+*action=metadata*) echo '<resource-agent name="fake"><parameters/><actions/></resource-agent>' ;;
 *action=reboot* | *action=off*) hostname >> {SHOTS}; until [ -e {DONE} ]; do sleep 0.1; done ;;
 esac
 """

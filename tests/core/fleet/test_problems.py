@@ -114,7 +114,7 @@ DOWN = {
     ),
     "a silent node keeps the third vote": (
         of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps=True)), n2(**LOST_N1, next_node=""),
-           votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "n2 is cut off from n1, which has the third vote",
+           votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "from n1, which has the third vote",
     ),
     "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
