@@ -9,8 +9,10 @@ from eip_agent.report.introduction import Introduction
 from eip_agent.settings import Settings
 from eip_contract.vote import REFUSED
 
+Look = tuple[float, dict[str, Any]]
 
-def written(*looks: tuple[float, dict[str, Any]]) -> list[str]:
+
+def written(*looks: Look) -> list[str]:
     """The values that a node writes, which looks at these times and is heard unless said."""
     commands: list[list[str]] = []
 
@@ -33,7 +35,7 @@ def test_without_the_third_vote_nothing_is_written() -> None:
 
 
 def test_the_ban_is_lifted_at_the_heal_and_once_more_after_the_join() -> None:
-    heal = (0, {"vote": REFUSED}), (5, {"shown": True}), (6, {})
+    heal: list[Look] = [(0, {"vote": REFUSED}), (5, {"shown": True}), (6, {})]
     assert written(*heal, (16, {"state": "pending"}), (18, {}), (99, {})) == [
         "true",
         "false@5",
