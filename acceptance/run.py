@@ -249,8 +249,11 @@ class Run:
             done.append("tagged the interfaces")
         if self.has("boot") and self._forget(instances):
             done.append("cleaned up Pacemaker's failures")
-        if done:
-            self.pace.within(lambda: not self.trouble(), self.pace.ready)
+        if done and not self.pace.within(lambda: not self.trouble(), self.pace.ready / 4):
+            # A start that was still waiting has failed only after the clean-up.
+            if self.has("boot"):
+                self._forget(instances)
+            self.pace.within(lambda: not self.trouble(), self.pace.ready * 3 / 4)
         return said[0], " and ".join(done) or "waited"
 
     def _forget(self, instances: Sequence[str]) -> bool:

@@ -45,6 +45,7 @@ class TestLooking:
     def test_the_list_answers_who_holds_it_since_when_and_what_is_wrong(
         self, run: Run, web: Cluster, new_cluster: NewCluster
     ) -> None:
+        run("list")  # On a busy machine the cold start outlasts the reports of a split.
         ill = split(healthy(new_cluster()))
         ran = run("list")
         problems, _, table = ran.out.rpartition("\n\n")
