@@ -277,18 +277,19 @@ def test_a_probe_notes_changes_from_the_first_failure_to_the_first_answer(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(probe, "FOLDER", tmp_path)
-    answers = [True, True, False, False, True]
+    answers, asked_at = [True, True, False, False, True], list[float]()
 
     def ask() -> bool:
+        asked_at.append(time.time())
         time.sleep(0.02)
         return answers.pop(0) if len(answers) > 1 else answers[0]
 
     began = datetime.now(UTC).timestamp()
-    probe.watch("w", 0.3, 0.01, ask, {"key": "ok"})
+    probe.watch("w", 2.0, 0.01, ask, {"key": "ok"})
     seen = json.loads((tmp_path / "eip-acceptance-w.json").read_text())
     first, lost, back = seen["changes"]
     assert [first["ok"], lost["ok"], back["ok"]] == [True, False, True]
-    assert back["at"] - lost["at"] == pytest.approx(0.06, abs=0.04), "two failures and an answer"
+    assert asked_at[1] < lost["at"] < asked_at[3] < back["at"] < asked_at[5]
     assert seen["silent"] == 2
     assert seen["asked"] > 5
     assert began < first["at"] < seen["until"]
