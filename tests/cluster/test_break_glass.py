@@ -46,7 +46,7 @@ def knows_the_holder(cluster: RealCluster, node: str) -> bool:
     """Whether the state that the node keeps on its disk has a holder."""
     kept = cluster.run(node, ["cat", "/var/lib/eip-agent/last-known.json"], check=False).stdout
     status = read_status(json.loads(kept)["item"]) if kept else None
-    return status is not None and status.addresses["eip"].holder is not None
+    return status is not None and any(address.holder for address in status.addresses.values())
 
 
 def test_the_runbooks_page_is_enough(place: Place) -> None:
