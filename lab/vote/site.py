@@ -24,7 +24,7 @@ DB, CLONE, LOOSE = "db", "web", "loose-db"
 EVENTS = enclosure.STATE / "nodes" / "services.log"
 _OUTVOTED = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
 <rule id="{OUTVOTED}-rule" score="-INFINITY">
-<expression id="{OUTVOTED}-is" attribute="{OUTVOTED}" operation="eq" value="true"/>
+<expression id="{OUTVOTED}-is" attribute="eip-arbiter-instance" operation="eq" value="outvoted"/>
 </rule></rsc_location></constraints>"""
 
 

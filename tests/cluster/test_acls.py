@@ -74,6 +74,26 @@ def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(place
     assert found["The agent's view"]["level"] == "failure"
 
 
+def test_the_agent_repairs_what_its_denied_attribute_did_to_the_cib(place: Place) -> None:
+    """A join does it only now and then. Here the node's section is empty on purpose."""
+    cluster, section = place.cluster, "//node_state[@uname='n2']/transient_attributes"
+
+    def shown(xpath: str) -> bool:
+        return not cluster.run("n1", ["cibadmin", "-Q", "-A", xpath], check=False).returncode
+
+    cluster.wait_until(lambda: not sees(place, "n2"), "the agent is blind")
+    cluster.run("n1", ["cibadmin", "--delete", "--xpath", section])
+    as_agent(place, "n2", "attrd_updater --name eip-arbiter-instance --update denied")
+    cluster.wait_until(partial(shown, f"{section}[not(@id)]"), "Pacemaker damages the section")
+    cluster.pcs("n1", "acl", "disable")
+    cluster.wait_until(lambda: not shown(f"{section}[not(@id)]"), "the agent repairs it")
+    cluster.wait_until(
+        lambda: "eip-arbiter-instance" in cluster.run("n1", ["crm_mon", "-1A", "--node=n2"]).stdout,
+        "Pacemaker shows the node's attributes again",
+    )
+    cluster.pcs("n1", "acl", "enable")
+
+
 def test_with_the_documented_role_the_agent_goes_on(place: Place) -> None:
     place.cluster.pcs("n1", *shlex.split(ROLE))
     place.cluster.pcs("n1", "acl", "user", "create", "eip-agent", "eip-agent-role")

@@ -109,7 +109,7 @@ class AgentProcess:
         self.clean_up = CleanUp(
             board.words, settings.resources, self._crm_resource, say, self._monotonic()
         )
-        self.introduction = Introduction(settings, self._attrd_updater, say)
+        self.introduction = Introduction(settings, self._attrd_updater, lambda _: "", say)
         self.losses = Losses(self._crm_resource, say)
         self.orders = Orders(self._crm_resource, node.crm_attribute, say)
         self.reporter = Reporter(

@@ -82,7 +82,8 @@ class Agent:
         self._losses = Losses(ask_pacemaker, say)
         self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
         set_attribute = partial(attempt, shlex.split(settings.attrd_updater))
-        self._introduction = Introduction(settings, set_attribute, say)
+        cibadmin = partial(attempt, shlex.split(settings.cibadmin))
+        self._introduction = Introduction(settings, set_attribute, cibadmin, say)
         self._health, self._away = Health(settings, say), Away(self._board, settings, say)
         self._outlook = Outlook(self._board, settings, say)
         self._reporter = Reporter(

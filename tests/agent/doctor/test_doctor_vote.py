@@ -12,7 +12,7 @@ DEVICE = "quorum.device.model (str) = eip_arbiter\nquorum.device.sync_timeout (u
 VOTING = edited(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")
 CONSTRAINT = (
     "<rsc_location id='eip-arbiter-outvoted' rsc-pattern='.*'><rule id='r' score='-INFINITY'>"
-    "<expression id='e' attribute='eip-arbiter-outvoted' operation='eq' value='true'/>"
+    "<expression id='e' attribute='eip-arbiter-instance' operation='eq' value='outvoted'/>"
     "</rule></rsc_location>"
 )
 
@@ -89,5 +89,5 @@ def test_a_quorum_that_cannot_be_read_is_not_called_well() -> None:
 def test_the_constraint_disturbs_no_check_and_nobody_is_to_delete_it(doctored: Doctored) -> None:
     plain = lines(doctored.finds(whole()))
     assert lines(doctored.finds(whole(constraints=CONSTRAINT))) == plain
-    outvoted = whole(constraints=CONSTRAINT, transient={"n2": "eip-arbiter-outvoted=true"})
+    outvoted = whole(constraints=CONSTRAINT, transient={"n2": "eip-arbiter-instance=outvoted"})
     assert not [each for each in doctored.finds(outvoted) if "constraint delete" in each.todo]

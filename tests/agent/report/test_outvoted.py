@@ -13,45 +13,59 @@ Look = tuple[float, dict[str, Any]]
 
 
 def written(*looks: Look) -> list[str]:
-    """The values that a node writes, which looks at these times and is heard unless said."""
-    commands: list[list[str]] = []
+    """The values that a node writes, which looks at these times and is heard unless said.
+
+    The fake Pacemaker shows the last one, unless a look says what it `shows`.
+    """
+    values, facts = ["i-1@earlier"], dict[str, Any]()
 
     def attrd_updater(arguments: list[str]) -> str:
-        commands.append(arguments)
-        return ""
+        assert arguments[:3] == ["--name", "eip-arbiter-instance", "--update"], "there is only one"
+        values.extend([] if "trouble" in facts else arguments[3:])
+        return str(facts.get("trouble", ""))
 
-    introduction = Introduction(Settings(), attrd_updater, lambda *_, **__: None)
+    def cibadmin(arguments: list[str]) -> str:
+        raise AssertionError(f"Pacemaker was never hidden, but: {arguments}")
+
+    introduction = Introduction(Settings(), attrd_updater, cibadmin, lambda *_, **__: None)
     for now, facts in looks:
-        view = PacemakerView(facts.get("state", "online"), outvoted=facts.get("shown", False))
+        shown = facts.get("shows", values[-1])
+        view = PacemakerView(
+            facts.get("state", "online"),
+            instances=("i-1",) if shown.startswith("i-1") else (),
+            heard=frozenset([] if shown.endswith("-unheard") else ["n1"]),
+        )
         heard = {"i-1": facts.get("heard_at", now)}
         introduction.step(
             Sight("n1", "i-1", now, view, advanced_at=heard, vote=facts.get("vote", ""))
         )
-    return [command[-1] for command in commands if "eip-arbiter-outvoted" in command]
+    return values[1:]
 
 
-def test_without_the_third_vote_nothing_is_written() -> None:
+def test_without_the_third_vote_nothing_more_is_written() -> None:
     assert written((0, {}), (100, {})) == []
 
 
 def test_the_ban_is_lifted_at_the_heal_and_once_more_after_the_join() -> None:
-    heal: list[Look] = [(0, {"vote": REFUSED}), (5, {"shown": True}), (6, {})]
-    assert written(*heal, (16, {"state": "pending"}), (18, {}), (99, {})) == [
-        "true",
-        "false@5",
-        "false@18",
+    cut: list[Look] = [(0, {"vote": REFUSED}), (40, {"vote": REFUSED}), (41, {"state": "pending"})]
+    heal: list[Look] = [(55, {}), (56, {}), (66, {"state": "pending"}), (68, {}), (199, {})]
+    assert written(*cut, *heal) == ["outvoted", "i-1@55", "i-1@68"]
+
+
+def test_a_ban_that_could_not_be_written_is_tried_at_the_next_look() -> None:
+    assert written((0, {"vote": REFUSED, "trouble": "busy"}), (1, {"vote": REFUSED})) == [
+        "outvoted"
     ]
 
 
 def test_a_refusal_ends_when_the_arbiter_no_longer_hears_the_node() -> None:
-    unheard = {"vote": REFUSED, "shown": True, "heard_at": 0}
-    assert written((0, {"vote": REFUSED}), (20, unheard)) == ["true", "false@20"]
+    unheard = {"vote": REFUSED, "heard_at": 0}
+    assert written((0, {"vote": REFUSED}), (20, unheard)) == ["outvoted", "i-1@20-unheard"]
 
 
 def test_a_ban_that_an_earlier_agent_left_is_lifted() -> None:
-    assert written((0, {"shown": True})) == ["false@0"]
+    assert written((0, {"shows": "outvoted"}), (1, {})) == ["i-1@0"]
 
 
 def test_nothing_is_written_to_a_pacemaker_that_cannot_be_read() -> None:
-    """A write that an ACL denied left a broken status section, and the node could not shut down."""
-    assert written((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["true"]
+    assert written((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["outvoted"]

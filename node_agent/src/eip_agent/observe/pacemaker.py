@@ -18,7 +18,7 @@ RC_DISCONNECTED = 102
 """`crm_mon`'s exit status and `<status code>` when no Pacemaker runs here."""
 
 INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
-UNHEARD, OUTVOTED = "-unheard", "eip-arbiter-outvoted"
+UNHEARD, LOST, OUTVOTED = "-unheard", "outvoted", "eip-arbiter-outvoted"
 NO_XML = "crm_mon prints no XML"
 
 _BANNING = ("start", "monitor", "asyncmon", "promote")
@@ -76,10 +76,8 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
         for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
         if attribute.get("name") == INSTANCE_ATTRIBUTE and (value := attribute.get("value"))
     }
-    outvoted = f"node_attributes/node[@name='{own}']/attribute[@name='{OUTVOTED}'][@value='true']"
     view = dataclasses.replace(
         view,
-        outvoted=root.find(outvoted) is not None,
         under_way=any(map(_is_under_way, root.iter("resource"))),
         instances=tuple(filter(INSTANCE_ID.match, (v.partition("@")[0] for v in said.values()))),
         heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),

@@ -59,7 +59,6 @@ class PacemakerView:
     promotable: frozenset[str] = frozenset()
     instances: tuple[str, ...] = ()
     heard: frozenset[str] = frozenset()
-    outvoted: bool = False
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 

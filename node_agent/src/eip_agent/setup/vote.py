@@ -8,7 +8,7 @@ from pathlib import Path
 
 from eip_agent.calls.commands import Ended, NoAnswerError, ask
 from eip_agent.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, without_vote
-from eip_agent.observe.pacemaker import OUTVOTED, options_of
+from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, LOST, OUTVOTED, options_of
 from eip_agent.observe.quorum import COROSYNC_CONF, MODEL, members, third_vote_nodes
 from eip_agent.observe.simulating import fencing_option
 from eip_agent.setup.command import Setup, counts_on_vote, say, until
@@ -31,8 +31,8 @@ _POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
 _CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED}"/>'
 _CONSTRAINT = (  # The id of its rule remembers the former policy.
     f'<rsc_location id="{OUTVOTED}" rsc-pattern=".*"><rule id="{OUTVOTED}-was-{{}}" '
-    f'score="-INFINITY"><expression id="{OUTVOTED}-is" attribute="{OUTVOTED}" operation="eq" '
-    'value="true"/></rule></rsc_location>'
+    f'score="-INFINITY"><expression id="{OUTVOTED}-is" attribute="{INSTANCE_ATTRIBUTE}" '
+    f'operation="eq" value="{LOST}"/></rule></rsc_location>'
 )
 _FENCING = """With fencing, --third-vote stop is usual. Only the half with the vote fences,
 so you can remove pcmk_delay_base, pcmk_delay_max and priority-fencing-delay.\n"""
