@@ -24,6 +24,7 @@ _CANNOT_STOP = {
     "kill_corosync": "Corosync or Pacemaker was killed",
     "kill_pacemaker": "Corosync or Pacemaker was killed",
 }
+_START_WAITS = "after that, a start waits for AWS"
 _NO_AGENT, _NO_AWS = "cut off, and its agent is dead or hung", "cut off, and no answer from AWS"
 _NO_ANSWER = {
     **dict.fromkeys(("kill_agent", "freeze_agent"), _NO_AGENT),
@@ -49,6 +50,10 @@ def _excuses(facts: Facts, older: str) -> Iterator[tuple[str, float, float]]:
     for put in facts.puts:
         if put.kind_name in _CANNOT_STOP:
             yield _CANNOT_STOP[put.kind_name], put.put_at, put.lifted_at
+            # Pacemaker plans nothing new while the other node's start of the address waits for AWS.
+            for aws in (p for p in facts.puts if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
+                if aws.put_at < put.lifted_at < aws.lifted_at:
+                    yield _START_WAITS, put.lifted_at, aws.lifted_at + REJOIN_SECONDS
     if facts.voting and facts.voting.policy == "freeze":
         # A node that gets no answer keeps what it runs. In a whole ring Pacemaker needs none.
         unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == older] + [

@@ -152,6 +152,9 @@ GOOD = {
     ),
     "two copies until a frozen node has joined": voted(takeover(put("freeze", "n1", 0, 12)), 20, 3),
     "two copies while Corosync is dead": voted(takeover(put("kill_corosync", "n1", 0, 12)), 20, 3),
+    "and until AWS answers the start": voted(
+        takeover(put("kill_pacemaker", "n1", 0, 2), put("aws_throttles", "", 1, 9)), 19, 3
+    ),
     "a power loss that n2 takes over": takeover(POWER_LOSS),
     "a freeze that n2 takes over": takeover(put("freeze", "n1", 0, 8)),
     "a partition that moves nothing": calm(put("partition", "n1", 0, 8)),
@@ -214,6 +217,10 @@ BAD = {
         voted(takeover(CUT, put("aws_blackhole", "n2", 0, 14)), 14, 3),
     ),
     "two copies without AWS in a whole ring": (TWICE, voted(takeover(UNHEARD), 14, 3)),
+    "two copies long after a crash": (
+        TWICE,
+        voted(takeover(put("kill_pacemaker", "n1", 0, 2), put("aws_throttles", "", 3, 9)), 19, 3),
+    ),
     "two copies long after a thaw": (TWICE, voted(takeover(put("freeze", "n1", 0, 5)), 18, 3)),
     "two quorate halves": ("one_half_is_quorate", voted(calm(CUT), alone=["n1", "n2"])),
     "a database that stops for want of an answer": (

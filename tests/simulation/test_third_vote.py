@@ -63,7 +63,7 @@ class World:
         self.machines, self.rings = (Machine(1), Machine(2)), itertools.count(8, 4)
         self.due: list[tuple[float, int, Callable[[], object]]] = []
         self.ids, self.words = itertools.count(), Counter[str]()
-        self.late = self.random.choice((0.2, 2.0, 15.0))
+        self.slow, self.late = 0.0, self.random.choice((0.2, 2.0, 15.0))
         # A few kinds in each run: all at once undo each other before a lease has run out.
         self.kinds, self.pause = ["aws", *self.random.sample(KINDS, 3)], self.random.choice((3, 15))
         if self.random.random() < 0.7:
@@ -81,7 +81,7 @@ class World:
         return [m.number for m in self.machines if not m.whole and self.now < m.counted_until]
 
     def later(self, act: Callable[[], object]) -> None:
-        delay = self.late * self.random.random() ** 4
+        delay = self.slow + self.late * self.random.random() ** 4
         heapq.heappush(self.due, (self.now + delay, next(self.ids), act))
 
     def run(self, seconds: float, *, faults: bool) -> None:
@@ -138,6 +138,7 @@ class World:
             lost=lost,
             suspects=tuple(Suspect(name, int(1000 * (self.now - self.cut_at))) for name in lost),
             state="started" if m.number == 1 and not m.failed else "stopped",
+            could_run=not m.failed,
             why_not="db has failed" if m.failed else "",
             next_report_within_ms=1000,
             ballot=m.lease.ballot,
@@ -227,6 +228,17 @@ def test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too() -> None:
     holder.sends = True
     world.run(20, faults=False)
     assert world.quorate == [1]
+
+
+def test_a_survivor_gets_the_vote_from_an_aws_that_is_slow() -> None:
+    world = World(0)
+    world.join(whole=True)
+    world.late = 0.2
+    world.run(5, faults=False)
+    world.slow = 1.5
+    world.switch(world.machines[0])
+    world.run(30, faults=False)
+    assert world.quorate == [2]
 
 
 def test_a_winner_whose_service_has_failed_hands_the_vote_over_once() -> None:

@@ -26,6 +26,13 @@ def test_without_it_the_state_has_not_a_byte_of_it(cluster: Cluster, local: Loca
     assert not any(BALLOT in report["M"] for report in item[REPORTS]["M"].values())
 
 
+def test_a_node_that_may_cast_the_vote_is_not_forgotten(cluster: Cluster, local: Local) -> None:
+    local.settle_on_n1(cluster)
+    local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE))
+    with pytest.raises(RefusedError, match="n1 has the third vote"):
+        local.operate({"verb": "forget", "cluster": cluster.id, "node": "n1"})
+
+
 def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, local: Local) -> None:
     def n2_asks() -> None:
         local.hear(cluster.stands_by("n2", lost=("n1",), ballot=ALONE))

@@ -27,7 +27,7 @@ from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
 
 WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
 KEEPS = ALONE._replace(keeps=True)
-GAVE_UP: dict[str, Any] = {"why_not": "db has failed (fail count 1)", "ballot": ALONE}
+GAVE_UP: dict[str, Any] = {"could_run": False, "why_not": "db has failed", "ballot": ALONE}
 FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
 
 
@@ -151,6 +151,47 @@ CASES = {
     "EC2 stops a winner that still asks": (
         with_n1(snapshot(going("stopping", holding(ballot=ALONE)), asking())),
         REFUSED,
+        KEPT,
+    ),
+    "the service has moved on, and its address has yet to": (
+        snapshot(standing_by(1, ballot=ALONE), claiming(state="started", ballot=ALONE)),
+        REFUSED,
+        LENT,
+    ),
+    "the holder is silent, but n2 is in standby": (
+        snapshot(dead(ballot=WHOLE), asking(pacemaker_state="standby")),
+        None,
+        None,
+    ),
+    "a winner that may not run the service yields to the holder": (
+        with_n1(
+            snapshot(
+                standing_by(1, could_run=False, why_not="banned by cli-ban-eip", ballot=ALONE),
+                asking(),
+                at=address(holder=N2),
+            )
+        ),
+        RECALLED,
+        REFUSED,
+    ),
+    "a slow winner, which could not hand the service on": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP | {"could_run": True}), asking())),
+        LENT,
+        REFUSED,
+    ),
+    "a new disk has begun the rings anew": (
+        replace(
+            snapshot(holding(ballot=Ballot(4, 0)), asking()), votes={N1: Vote(LENT, 4, 0, NOW)}
+        ),
+        LENT,
+        REFUSED,
+    ),
+    "or by force for another address": (
+        replace(
+            with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking())),
+            addresses={"eip": address(), "other": replace(FORCED, resource="other")},
+        ),
+        None,
         KEPT,
     ),
     "it only restarts": (with_n1(snapshot(standing_by(1, ballot=ALONE), asking())), LENT, REFUSED),

@@ -37,7 +37,7 @@ class Lease:
     def __init__(self) -> None:
         self.ballot, self.word = Ballot(), ""
         self._ring_at = self._calm_at = self._unheard_at = self._heard_at = self._until = NEVER
-        self._awaited = self._heard = self._keeps_from = (0, 0)
+        self._awaited = self._heard = self._newest = self._keeps_from = (0, 0)
         self._awaited_at = NEVER
 
     def casts(self, s: Sight, ring: int, next_report: tuple[int, int], *, whole: bool) -> bool:
@@ -52,6 +52,8 @@ class Lease:
             self._awaited = next_report
         if self._awaited == next_report:
             self._awaited_at = s.now
+        if heard > self._newest:
+            self._newest, self._calm_at = heard, s.now
         if not self.ballot.ring or (whole and not lost_peers(s)):
             self._calm_at, self._unheard_at = s.now, NEVER if whole else s.now
         is_unheard = s.now - max(self._awaited_at, self._calm_at) > UNHEARD_SECONDS

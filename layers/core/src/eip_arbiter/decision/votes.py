@@ -43,15 +43,18 @@ class _AsIfClaimed(Case):
 
     @cached_property
     def claimant(self) -> Node | None:
-        return None if self.is_paused or self.passed_over(self.asker) else self.asker
+        is_idle = self.asker.report and self.asker.report.pacemaker_state == "standby"
+        return None if is_idle or self.is_paused or self.passed_over(self.asker) else self.asker
 
 
 def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     """What changes of the answers, or None."""
     own, free = snapshot.own.values(), replace(snapshot, votes={})
     healed = max((n.ballot.whole for n in own if claims.is_fresh(n, now_ms)), default=0)
-    alone = [n for n in own if n.ballot.asks and n.ballot.ring > healed]
-    asking = [node for node in alone if claims.is_fresh(node, now_ms)]
+    # Rings begin anew on a new disk, so those of a node that has never met its peer do not compare.
+    fresh = [n for n in own if n.ballot.asks and claims.is_fresh(n, now_ms)]
+    asking = [n for n in fresh if n.ballot.ring > healed or not n.ballot.whole]
+    alone = [n for n in own if n in asking or (n.ballot.asks and n.ballot.ring > healed)]
     if not snapshot.addresses or not (asking or snapshot.votes):
         return None
     policy = replace(policy, answer_ms=policy.answer_ms - SOONER_MS)
@@ -59,7 +62,7 @@ def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     case = min(cases, key=lambda each: (not each.holder, bool(each.holder_gave_up)))
     voter, vote = snapshot.nodes.get(snapshot.voter), snapshot.votes.get(snapshot.voter)
     rested_on = reports_of(snapshot, {snapshot.voter, case.address.holder or ""})
-    if voter in alone and vote and vote.is_for(voter.ballot) and _stands(case, voter, asking):
+    if voter in alone and vote and vote.is_for(voter.ballot) and _stands(case, voter):
         word = RECALLED if _is_to_yield(case, voter, vote, asking) else _term(case, voter)
         news = f"{voter.name} {_SAID[word]}" if word != vote.word else ""
         vote = vote._replace(word=word)
@@ -88,9 +91,11 @@ def _is_out(node: Node) -> bool:
     return is_offline or claims.instance_goes(node) is not None
 
 
-def _stands(case: Case, voter: Node, asking: list[Node]) -> bool:
+def _stands(case: Case, voter: Node) -> bool:
     """Whether the node may still be casting the vote; only a forced order overrules `keeps`."""
-    is_kept = voter.ballot.keeps and not any(o and o.force for o in map(case.order_to, asking))
+    orders = (address.order for address in case.snapshot.addresses.values())
+    is_forced = any(o and o.force and o.target != voter.instance_id for o in orders)
+    is_kept = voter.ballot.keeps and not is_forced
     return not _is_out(voter) and (is_kept or _was_heard(case, voter))
 
 
@@ -101,8 +106,11 @@ def _was_heard(case: Case, node: Node) -> bool:
 def _earned(case: Case, node: Node) -> str | None:
     """Why a vote that is free goes to this node, or None."""
     holder = case.holder
-    if node is holder or _is_out(node):
-        return None if _is_out(node) else f"it has {case.address.public_ip}"
+    has_moved_on = case.holder_gave_up and case.claimant and not case.is_paused
+    if _is_out(node) or (node is holder and has_moved_on):
+        return None
+    if node is holder:
+        return f"it has {case.address.public_ip}"
     if holder and _is_out(holder):
         return f"{holder.name} is off, or has left"
     # Whatever a holder says of its address, it may run more, and is about to ask.
@@ -125,8 +133,10 @@ def _term(case: Case, voter: Node) -> str:
 def _is_to_yield(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
     """Whether the node has had its chance and cannot serve, and the other has not had one."""
     state = voter.report and voter.report.resources.get(case.address.resource)
-    is_unable = case.unable(voter) or (state and "failed" in state.why_not)
+    # A holder that is only kept from the service may be so on purpose, and the other node with it.
+    why_not = state.why_not if state and state.could_run is False else None
+    is_barred = why_not is not None and (voter is not case.holder or "failed" in why_not)
     if voter not in asking or case.claims(voter) or case.now_ms - vote.at_ms < TRIAL_MS:
         return False
     others = (n for n in asking if n is not voter and not (n.ballot.turn or case.unable(n)))
-    return bool(is_unable) and any(_earned(case, node) for node in others)
+    return bool(is_barred or case.unable(voter)) and any(_earned(case, node) for node in others)

@@ -84,6 +84,8 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     author = fields.author()
     snapshot = known_cluster(arbiter.store, fields)
     node = known_node(snapshot, name)
+    if snapshot.voter == node.instance_id:
+        raise RefusedError(f"{node.name} has the third vote: stop its instance first")
     for address in snapshot.addresses.values():
         it = narrating.named(address)
         if address.holder == node.instance_id:
