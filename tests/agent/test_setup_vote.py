@@ -38,6 +38,7 @@ FAKES = {
     "corosync-cmapctl": "cat loaded",
     "corosync-quorumtool": "cat quorum",
     "pcs": "true",
+    "systemctl": "true",
 }
 
 
@@ -80,6 +81,7 @@ def node(
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(vote, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
+    monkeypatch.setattr(vote, "UNIT", str(tmp_path / "qdevice.service"))
     monkeypatch.setattr(command, "_LOCK", str(tmp_path / "lock"))
     monkeypatch.setattr(command, "_take", lambda _: None)  # a run holds it until its process ends
     monkeypatch.setattr(command.until, "__defaults__", (0.0,))
@@ -146,12 +148,25 @@ def test_a_file_that_corosync_rejects_replaces_nothing(node: FakeNode) -> None:
 
 def test_nothing_counts_on_the_vote_before_both_nodes_cast_it(node: FakeNode) -> None:
     node.corosync("A,V,NMW", "A,NV,NMW")
+    assert node.setup()[0] == command.NOT_HERE
+    quorum = node.folder / "quorum"
+    quorum.write_text(quorum.read_text().replace("n2", "n2 (local)"))
     status, said = node.setup()
-    assert (status, "not cast on n2.\nThat agent or the stack is too old" in said) == (1, True)
+    assert (status, "n2 (local).\nThat agent or the stack is too old" in said) == (1, True)
     assert not (node.folder / "loaded").exists()
     assert (node.has("freeze"), node.has("rsc-pattern")) == (False, False)
     node.corosync("A,V,NMW", "A,V,NMW")
     assert (node.setup()[0], node.has("freeze")) == (0, True)
+
+
+def test_pcs_has_a_unit_to_start_for_as_long_as_the_vote_is_on(node: FakeNode) -> None:
+    unit = Path(vote.UNIT)
+    node.setup()
+    unit.unlink()  # as on a node that replaces another
+    assert (node.setup()[0], unit.read_text()) == (0, vote.IDLE)
+    assert (node.setup("off")[0], unit.exists()) == (0, False)
+    unit.write_text("somebody else's")
+    assert node.setup("off") == (0, "Nothing to change.\n")
 
 
 def test_a_run_that_ended_before_the_reload_is_finished(node: FakeNode) -> None:

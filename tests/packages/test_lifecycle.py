@@ -135,6 +135,20 @@ def test_a_removal_is_refused_while_pacemaker_runs_the_resource_here(
     machine.run(*command)
 
 
+def test_a_removal_is_refused_while_corosync_counts_on_the_vote(
+    machine: Throwaway, manager: str, built: Built
+) -> None:
+    install(machine, manager, built)
+    conf = machine.path("/etc/corosync/corosync.conf")
+    conf.write_text("quorum {\n\tdevice {\n\t\tmodel: eip_arbiter\n\t}\n}\n")
+    command = (*(DPKG if manager == "deb" else RPM), *_erase(manager))
+    refused = machine.run(*command, check=False)
+    assert refused.returncode != 0
+    assert "--third-vote off" in refused.stderr
+    conf.write_text("# model: eip_arbiter\n")
+    machine.run(*command)
+
+
 def test_a_purge_leaves_only_the_user(machine: Throwaway, manager: str, built: Built) -> None:
     install(machine, manager, built)
     machine.path("/var/lib/eip-agent").mkdir()

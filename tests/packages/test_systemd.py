@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from eip_agent.setup import vote
 from eip_arbiter_cli import carried
 from needs import needed
 from packages.conftest import ROOT, Built
@@ -28,6 +29,32 @@ FACTS = {
     "secret_access_key": "SK",
     "public_ips": {},
 }
+
+ONE_VOTER = """totem {
+  version: 2
+  cluster_name: web
+}
+system {
+  sched_rr: no
+  move_to_root_cgroup: no
+  allow_knet_handle_fallback: yes
+}
+nodelist {
+  node {
+    name: n1
+    nodeid: 1
+    ring0_addr: 10.99.0.1
+  }
+}
+quorum {
+  provider: corosync_votequorum
+  device {
+    model: eip_arbiter
+    votes: 1
+    sync_timeout: 3000
+  }
+}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -121,6 +148,38 @@ def test_the_agent_works_within_all_that_its_unit_denies(machine: Booted) -> Non
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
     assert "library does not tell" not in log
     assert "Traceback" not in log
+
+
+def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: Booted) -> None:
+    """The only node of a cluster casts it without an arbiter."""
+    machine.run("hostname", "n1")  # Corosync would ask the silent DNS which node this is
+    machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
+    machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
+    for unit in ("pacemaker", "corosync"):
+        machine.run("systemctl", "restart", unit)
+        for _ in range(150):
+            if " A,V," in (quorum := machine.run("corosync-quorumtool", check=False).stdout):
+                break
+            time.sleep(0.2)
+        assert " A,V," in quorum, machine.run("journalctl", "-u", "eip-agent").stdout
+    machine.run("systemctl", "stop", "corosync")
+    machine.path("/etc/corosync/corosync.conf").unlink()
+    assert shown(machine, "NRestarts") == "0"
+
+
+def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: Booted) -> None:
+    """For any model of a quorum device, it starts corosync-qdevice before Pacemaker."""
+    machine.run("hostname", "n1")
+    machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
+    machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
+    assert "corosync-qdevice" in machine.run("pcs", "cluster", "start", check=False).stderr
+    machine.path(vote.UNIT).write_text(vote.IDLE)
+    for verb in ("enable", "disable", "start"):
+        machine.run("pcs", "cluster", verb)
+    assert shown(machine, "ActiveState", "pacemaker") == "active"
+    machine.run("pcs", "cluster", "stop", "--force")
+    assert shown(machine, "ActiveState", "corosync") == "inactive"
+    machine.path("/etc/corosync/corosync.conf").unlink()
 
 
 def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: Booted) -> None:

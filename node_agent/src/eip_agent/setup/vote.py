@@ -27,6 +27,8 @@ _REFUSED = {
 }
 _PREPARE = "install -m 644 {1} {0}.new", "corosync -t -c {0}.new", "sync {0}.new"
 _REPLACE = *_PREPARE, "cp -p {0} {0}.old", "mv {0}.new {0}"
+UNIT, _RELOAD = "/etc/systemd/system/corosync-qdevice.service", ["systemctl", "daemon-reload"]
+IDLE = "# eip-agent: pcs starts it for any model.\n[Service]\nType=oneshot\nExecStart=/bin/true\n"
 _POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
 _CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED}"/>'
 _CONSTRAINT = (  # The id of its rule remembers the former policy.
@@ -68,28 +70,33 @@ class ThirdVote(Setup):
             was = "" if rule is None else rule.get("id", "").partition("-was-")[2]
             changes = [[*_POLICY, was]] if was not in ("", now) else []
             changes += [] if rule is None else [[*_CIB, "--delete", "-X", _NAMED]]
-        if new == old and not changes and counts_on_vote() == is_on:
+        has_unit = Path(UNIT).is_file() and Path(UNIT).read_text("latin-1") == IDLE
+        if new == old and not changes and counts_on_vote() == is_on == has_unit:
             return Steps([], [])
         draft.write_text(new, "latin-1")
+        (idle := draft.with_name("unit")).write_text(IDLE)
         diff = difflib.unified_diff(old.split("\n"), new.split("\n"), COROSYNC_CONF, "new")
         note = "".join(f"{line.rstrip().expandtabs(4)}\n" for line in diff)
         corosync = [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
-        corosync += [spelled(self._shell, "sync"), ["corosync-cfgtool", "-R"]]
+        back = [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
+        # On the way in nothing is copied: each node needs the unit before it casts the vote.
+        corosync += [["install", "-m", "644", str(idle), UNIT]] if is_on else back
+        corosync += [_RELOAD, ["corosync-cfgtool", "-R"]]
         note += _FENCING if is_on and options.get(fencing_option(cib.shown)) == "true" else ""
         return Steps([], corosync + changes if is_on else changes + corosync, note=note)
 
     def _after(self, command: Command, done: Ended) -> None:
-        if command != spelled(self._shell, "sync"):
+        if command == spelled(self._shell, "sync"):
+            why = "" if done.status == 0 else f"{done.trouble()}\nNot copied. "
+            say(f"{why}Type the same on the other node, unless you have.")
+        elif command != _RELOAD:
             super()._after(command, done)
-            return
-        if done.status != 0:
-            say(f"{done.trouble()}\nNot copied: type the same on the other node, unless you have.")
-        if self._arguments.third_vote != "off":
-            until(lambda: self._require_votes(is_copied=done.status == 0))
+        elif self._arguments.third_vote != "off":
+            until(self._require_votes)
 
-    def _require_votes(self, *, is_copied: bool) -> None:
+    def _require_votes(self) -> None:
         late = without_vote(self._quorum())
-        if late and not is_copied and "(local)" not in late:
+        if late and "(local)" not in late:
             raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
         if late:
             raise NoAnswerError(
