@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from cluster.migrating import Migration
+from eip_agent.doctor.cluster import UNIT
 
 from lab.real_site import install, real_cluster
 from lab.vote.site import CLONE, DB, OUTVOTED, add_services, record_of
@@ -83,6 +84,12 @@ def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> Non
     assert (one, policy, OUTVOTED in constraints) == (other, "freeze", True)
     assert web.setup("n1", "--third-vote", "--yes").startswith("Nothing to change.")
     web.assert_undisturbed()
+
+
+def test_the_doctor_misses_the_unit_that_pcs_needs(web: Voting) -> None:
+    web.cluster.run("n1", ["rm", UNIT])
+    assert UNIT in web.type_on("n1", "eip-agent", "doctor")[1]
+    assert "\nfailure" not in web.setup("n1", "--third-vote", "--yes")
 
 
 def test_nobody_leaves_a_cluster_that_counts_on_the_vote(web: Voting) -> None:

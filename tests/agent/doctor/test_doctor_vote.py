@@ -36,7 +36,7 @@ def test_a_vote_that_both_nodes_cast_is_well() -> None:
 
 
 def test_a_cluster_without_the_vote_hears_nothing_of_it() -> None:
-    found = check_corosync(CMAP, QUORUM, "ignore", bans=False)
+    found = check_corosync(CMAP, QUORUM, "ignore", has_parts=False)
     assert [each.check for each in found] == ["Corosync token", "Corosync quorum"]
 
 

@@ -175,9 +175,8 @@ def _warning(view: PacemakerView) -> str:
     """Why Pacemaker here may start nothing at all."""
     if view.state != "online":
         return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
-    if view.quorate:
-        return ""
-    return "There is no quorum here: unless no-quorum-policy is ignore, Pacemaker starts nothing. "
+    todo = "crm_attribute --name no-quorum-policy --update ignore, until the other nodes are back"
+    return "" if view.quorate else f"There is no quorum here. If nothing starts, type: {todo}. "
 
 
 _ABOUT: Mapping[bool | None, str] = {

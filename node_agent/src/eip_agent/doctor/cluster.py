@@ -27,7 +27,7 @@ _RIVALS = (
 )
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
-TWO_NODES, SYNC_TIMEOUT = 2, "3000"
+TWO_NODES, SYNC_TIMEOUT, UNIT = 2, "3000", "/etc/systemd/system/corosync-qdevice.service"
 _VOTER = re.compile(r"^ *[1-9]\d* +\d+ +(?:(A,V),\S+ +|N?A,\S+ +|NR +)?(.*\S)", re.MULTILINE)
 _QUORUM, _FENCE = "Corosync quorum", "Pacemaker fencing"
 _NEWER_NAME = "fencing-enabled"
@@ -37,11 +37,11 @@ _INVALID = 78  # how `crm_verify` ends where it has complaints
 
 
 def check_corosync(
-    cmap: str, quorum: str, policy: str = "", bans: bool = True
+    cmap: str, quorum: str, policy: str = "", has_parts: bool = True
 ) -> Iterator[Finding]:
     """Judges the outputs of `corosync-cmapctl` and `corosync-quorumtool -s`.
 
-    Pacemaker has this `no-quorum-policy`, and `bans` an outvoted node, as far as it says.
+    `policy` is the `no-quorum-policy`, if known. `has_parts`: the third vote's constraint and unit.
     """
     values = dict(re.findall(r"^(\S+) \(\w+\) = (.*)$", cmap, re.MULTILINE))
     token_ms = int(values.get("runtime.config.totem.token", "0"))
@@ -54,7 +54,7 @@ def check_corosync(
     nodes = sum(bool(re.match(r"nodelist\.node\.\d+\.nodeid\Z", name)) for name in values)
     if has_vote := values.get("quorum.device.model") == MODEL:
         is_set_up = values.get("quorum.device.sync_timeout") == SYNC_TIMEOUT and policy != "ignore"
-        yield from _third_vote(nodes, quorum, is_set_up and bans)
+        yield from _third_vote(nodes, quorum, is_set_up and has_parts)
     if not has_vote or "Quorate:          Yes" not in quorum:
         yield _quorum(nodes, values.get("quorum.two_node") == "1", quorum, policy)
 
@@ -72,8 +72,8 @@ def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
     if nodes != TWO_NODES:
         yield failure(check, f"it is for two nodes, and there are {nodes}", f"{command} off")
     elif not is_set_up:
-        text = f"it needs its constraint, sync_timeout: {SYNC_TIMEOUT} and a no-quorum-policy"
-        yield failure(check, f"{text} other than ignore; one of them is missing", command)
+        text = f"it lacks its constraint, {UNIT} or sync_timeout: {SYNC_TIMEOUT}"
+        yield failure(check, f"{text}, or no-quorum-policy is ignore", command)
     elif members(quorum) and not away:
         yield ok(check, "each node that runs casts it")
 

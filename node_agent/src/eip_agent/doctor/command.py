@@ -76,18 +76,18 @@ def _about_the_cluster(
     settings: Settings, view: PacemakerView, holders: Mapping[str, str]
 ) -> list[Finding]:
     """What Corosync's and Pacemaker's tools say."""
-    policy, bans = "", True
+    policy, has_parts = "", os.path.exists(cluster.UNIT)
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
         try:
             cib = Cib.live(settings, folder)
             policy = options_of(cib.shown).get("no-quorum-policy", "")
-            bans = cib.root.find(f".//rsc_location[@id='{OUTVOTED}']") is not None
+            has_parts &= cib.root.find(f".//rsc_location[@id='{OUTVOTED}']") is not None
             found = list(cluster.check_pacemaker(cib, view, holders))
         except (commands.NoAnswerError, OSError) as error:
             todo = "systemctl start pacemaker; run doctor as root"
             found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
-    quorum = _ask(settings.corosync_quorumtool, "-s")
-    return [*cluster.check_corosync(_ask("corosync-cmapctl"), quorum, policy, bans), *found]
+    cmap, quorum = _ask("corosync-cmapctl"), _ask(settings.corosync_quorumtool, "-s")
+    return [*cluster.check_corosync(cmap, quorum, policy, has_parts), *found]
 
 
 def _holders(answer: Mapping[str, Any]) -> dict[str, str]:

@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 from eip_agent.calls.commands import Ended, NoAnswerError, ask
-from eip_agent.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, without_vote
+from eip_agent.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, UNIT, without_vote
 from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, LOST, OUTVOTED, options_of
 from eip_agent.observe.quorum import COROSYNC_CONF, MODEL, members, third_vote_nodes
 from eip_agent.observe.simulating import fencing_option
@@ -27,7 +27,7 @@ _REFUSED = {
 }
 _PREPARE = "install -m 644 {1} {0}.new", "corosync -t -c {0}.new", "sync {0}.new"
 _REPLACE = *_PREPARE, "cp -p {0} {0}.old", "mv {0}.new {0}"
-UNIT, _RELOAD = "/etc/systemd/system/corosync-qdevice.service", ["systemctl", "daemon-reload"]
+_RELOAD = ["systemctl", "daemon-reload"]
 IDLE = "# eip-agent: pcs starts it for any model.\n[Service]\nType=oneshot\nExecStart=/bin/true\n"
 _POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
 _CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED}"/>'
@@ -77,10 +77,10 @@ class ThirdVote(Setup):
         (idle := draft.with_name("unit")).write_text(IDLE)
         diff = difflib.unified_diff(old.split("\n"), new.split("\n"), COROSYNC_CONF, "new")
         note = "".join(f"{line.rstrip().expandtabs(4)}\n" for line in diff)
-        corosync = [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
-        back = [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
-        # On the way in nothing is copied: each node needs the unit before it casts the vote.
-        corosync += [["install", "-m", "644", str(idle), UNIT]] if is_on else back
+        # On the way in nothing is copied: each node needs the unit before it has the new file.
+        corosync = [["install", "-m", "644", str(idle), UNIT]] * is_on
+        corosync += [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
+        corosync += [] if is_on else [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
         corosync += [_RELOAD, ["corosync-cfgtool", "-R"]]
         note += _FENCING if is_on and options.get(fencing_option(cib.shown)) == "true" else ""
         return Steps([], corosync + changes if is_on else changes + corosync, note=note)
