@@ -160,7 +160,7 @@ def test_nothing_counts_on_the_vote_before_both_nodes_cast_it(node: FakeNode) ->
 
 
 def test_pcs_has_a_unit_to_start_for_as_long_as_the_vote_is_on(node: FakeNode) -> None:
-    unit = Path(vote.UNIT)
+    unit = node.folder / "qdevice.service"
     node.setup()
     unit.unlink()  # as on a node that replaces another
     assert (node.setup()[0], unit.read_text()) == (0, vote.IDLE)
