@@ -7,10 +7,12 @@ seconds, and that they are well again once it is given back.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
+from lab.cluster.protocol import ClusterError
 from lab.cluster.real import RealCluster
 from lab.real_site import ALERT_AGENT, Place, install_agents, real_cluster
 from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
@@ -67,8 +69,8 @@ def nodes(place: Place) -> tuple[str, str]:
 
 def fail_app(cluster: RealCluster, node: str) -> None:
     """What Pacemaker keeps of a start that failed there."""
-    attribute = ["-n", "fail-count-app#start_0", "-v", "INFINITY"]
-    cluster.run(node, ["crm_attribute", "-t", "status", "-N", node, *attribute])
+    # Through the attribute manager alone: a clean-up removes only what that one knows.
+    cluster.run(node, ["attrd_updater", "--name", "fail-count-app#start_0", "--update", "INFINITY"])
 
 
 def pcs(words: str) -> Any:
@@ -114,8 +116,8 @@ def test_what_pacemaker_would_not_do_is_told_within_seconds_and_no_longer(
         assert planned["pacemaker"][standby] == ""
         assert "nobody would serve" in planned["sentence"]
     give(place.cluster, standby)
-    place.cluster.wait_until(
-        lambda: asked(place, "doctor")["outcome"] == "ok", f"{trial} is over", SECONDS
-    )
+    with suppress(ClusterError):  # the next line says what the doctor still finds
+        place.cluster.wait_until(lambda: asked(place, "doctor")["outcome"] == "ok", trial, SECONDS)
+    assert (found := asked(place, "doctor"))["outcome"] == "ok", found["sentence"]
     assert not_ready(place) == 0
     assert place.world.holder() == holder
