@@ -175,8 +175,8 @@ def _warning(view: PacemakerView) -> str:
     """Why Pacemaker here may start nothing at all."""
     if view.state != "online":
         return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
-    todo = "crm_attribute --name no-quorum-policy --update ignore, until the other nodes are back"
-    return "" if view.quorate else f"There is no quorum here. If nothing starts, type: {todo}. "
+    todo = "type `crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return"
+    return "" if view.quorate else f"There is no quorum here. If the other nodes are off, {todo}. "
 
 
 _ABOUT: Mapping[bool | None, str] = {
