@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import tempfile
 from typing import IO, TYPE_CHECKING, Any
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 MARKER = "real_cluster"
 _REPORTS = "EIP_ARBITER_LAB_REPORTS"
 _TAIL = 4000
+_LOG_LINES = 60
+_WORTH_READING = re.compile(r"\t(notice|warning|error|crit):")
 
 
 def _enclosed(item: pytest.Item) -> bool:
@@ -107,13 +110,23 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Inside, pass every report on to the pytest outside."""
+    """Inside, pass every report on to the pytest outside; a failure with Pacemaker's logs."""
     if not enclosure.inside() or _REPORTS not in os.environ:
         return
+    if report.failed:
+        report.sections += _ends_of_logs()
     data: dict[str, Any] | None = _SERIALIZER[0].hook.pytest_report_to_serializable(
         config=_SERIALIZER[0], report=report
     )
     os.write(int(os.environ[_REPORTS]), json.dumps(data).encode() + b"\n")
+
+
+def _ends_of_logs() -> Iterator[tuple[str, str]]:
+    """They end with the enclosure, and a rare failure in CI is not seen a second time."""
+    for node in sorted(enclosure.STATE.glob("nodes/*")):
+        for log in node.glob("disk/var/log/pacemaker/pacemaker.log"):
+            lines = filter(_WORTH_READING.search, log.read_text(errors="replace").splitlines())
+            yield f"Pacemaker's log on {node.name}", "\n".join([*lines][-_LOG_LINES:])
 
 
 _SERIALIZER: list[pytest.Config] = []
