@@ -73,12 +73,6 @@ def fail_app(cluster: RealCluster, node: str) -> None:
     cluster.run(node, ["attrd_updater", "--name", "fail-count-app#start_0", "--update", "INFINITY"])
 
 
-def mend_app(cluster: RealCluster, node: str) -> None:
-    """As `pcs resource cleanup` would after a real failure: the count goes, and the history."""
-    cluster.run(node, ["attrd_updater", "--name", "fail-count-app#start_0", "--delete"])
-    cluster.pcs(node, "resource", "refresh", "app", f"node={node}")
-
-
 def pcs(words: str) -> Any:
     return lambda cluster, node: cluster.pcs(node, *words.format(node=node).split())
 
@@ -91,7 +85,7 @@ TRIALS = {
     ),
     "a failed member of the group": (
         fail_app,
-        mend_app,
+        pcs("resource cleanup app"),
         "app has failed",
     ),
     "maintenance of the resource": (

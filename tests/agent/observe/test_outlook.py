@@ -63,7 +63,7 @@ class Asked:
 
     def shows(self, text: str, **view: Any) -> None:
         text = f"<last_update time='{self.now}'/>{text}"
-        self.board.know(crm_mon=text, pacemaker=with_view(**view))
+        self.board.know(crm_mon=text, pacemaker=with_view(**view), pacemaker_at=self.now)
 
     def for_seconds(self, seconds: int) -> list[float]:
         """Steps each second; tells when it was asked meanwhile, rounded, from now on."""
@@ -121,6 +121,15 @@ def test_what_only_the_version_of_the_cib_tells_is_seen_within_minutes(asked: As
     asked.updates += 1
     assert len(asked.for_seconds(260)) == 2, "at the change, and a little later"
     assert asked.for_seconds(600) == []
+
+
+def test_what_came_and_went_between_two_looks_is_not_believed_for_minutes(asked: Asked) -> None:
+    asked.answer = {"eip": Chance(could_run=False)}  # a failure, which no `crm_mon` has shown
+    asked.for_seconds(5)
+    asked.answer, asked.updates = READY, 1
+    asked.shows("calm")
+    asked.for_seconds(1)
+    assert asked.board.sight().chances == READY
 
 
 def test_a_vote_that_is_lost_is_seen_within_a_minute(asked: Asked) -> None:

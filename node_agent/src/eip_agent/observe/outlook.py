@@ -3,10 +3,10 @@
 `crm_mon` is asked anyway, and its text is the cheapest sign that something changed. It has a
 change's time in whole seconds, so each change has the scheduler asked a second time a little later.
 It does not show everything, such as a failure on a node where nothing has run, so the CIB's version
-is looked at every few minutes. The votes are looked at each minute, and whose loss is the question
-is in the state. Rules about time, failures that expire and what the fencer can reach change without
-any of these signs: where the CIB has such, the scheduler is asked every few minutes as well. An
-answer that nothing speaks against is confirmed at each look.
+is looked at after each answer and every few minutes. The votes are looked at each minute, and whose
+loss is the question is in the state. Rules about time, failures that expire and what the fencer can
+reach change without any of these signs: where the CIB has such, the scheduler is asked every few
+minutes as well. An answer that nothing speaks against is confirmed at each look.
 """
 
 from __future__ import annotations
@@ -100,7 +100,10 @@ class Outlook:
             self._votes = found
 
     def _look_at_version(self, now: float) -> None:
-        if now - max(self._version_at, self._asked_at) < _TIMED_SECONDS:
+        # The scheduler may have been asked about a state that came and went between two looks.
+        is_next_look = self._version_at < self._not_before <= self._board.glance().pacemaker_at
+        is_long_ago = now - max(self._version_at, self._asked_at) >= _TIMED_SECONDS
+        if not (is_long_ago or (is_next_look and self._version)):
             return
         self._version_at = now
         command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
