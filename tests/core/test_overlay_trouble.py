@@ -97,6 +97,24 @@ def test_a_throttled_look_keeps_no_move_back(
     assert set(overlaid.world.leads_to("eip").values()) == {"n2"}
 
 
+@pytest.mark.parametrize(("left", "leads_to"), [(False, "n1"), (True, "n2")])
+def test_the_watch_does_not_fight_the_agent_that_a_cluster_has_left_to(
+    ec2: Any, overlaid: Cluster, routing: Local, *, left: bool, leads_to: str
+) -> None:
+    """docs/leave.md asks for a test of the failover, and the holder's last word is still fresh."""
+    tables = settle(routing, overlaid)
+    last = replace(overlaid.report("n1", state="started", cause="shutdown"), left=left)
+    routing.hear(last, after_seconds=60)
+    there = overlaid.world.nodes["n2"].interface_id
+    for table in tables:
+        ec2.replace_route(
+            RouteTableId=table, DestinationCidrBlock=f"{VIP}/32", NetworkInterfaceId=there
+        )
+    routing.wait(15)
+    watch_of(overlaid, routing).run()
+    assert set(overlaid.world.leads_to("eip").values()) == {leads_to}
+
+
 def test_an_address_that_is_tagged_for_another_cluster_leaves(
     ec2: Any, overlaid: Cluster, routing: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -99,6 +99,8 @@ def put_in_place(arbiter: Arbiter, snapshot: Snapshot, places: Places) -> Snapsh
         where, place = elsewhere(case, places), places.get(address.allocation_id)
         if not where or case.holder is None or case.is_paused:
             continue
+        if case.holder.report and case.holder.report.left:
+            continue  # Its last word was a claim, but the address is another agent's to move now.
         is_here = place and place.interface_id == case.holder.interface_id
         if is_here or (address.private_ip_index is None and case.claims(case.holder)):
             why = f"{address.public_ip} goes back to {case.holder.name}: EC2 had it {where}"
