@@ -132,6 +132,16 @@ def test_what_came_and_went_between_two_looks_is_not_believed_for_minutes(asked:
     assert asked.board.sight().chances == READY
 
 
+def test_a_cib_that_changes_unseen_all_the_time_has_it_asked_every_few_minutes_only(
+    asked: Asked,
+) -> None:
+    questions = 0
+    for asked.updates in range(60):
+        asked.shows("calm")
+        questions += len(asked.for_seconds(10))
+    assert questions <= 8
+
+
 def test_a_vote_that_is_lost_is_seen_within_a_minute(asked: Asked) -> None:
     asked.for_seconds(130)
     asked.quorum = asked.quorum.replace("Total votes:      2", "Total votes:      1")

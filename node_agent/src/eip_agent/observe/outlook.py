@@ -63,7 +63,7 @@ class Outlook:
         self._votes: tuple[object, ...] = ()
         self._votes_at, self._casts = NEVER, False
         self._version: list[str] = []
-        self._version_at = NEVER
+        self._version_at, self._is_restless = NEVER, False
         self._at_least_every = _AT_LEAST_EVERY_SECONDS
         self._changed_at, self._asked_at, self._not_before = NEVER, NEVER, NEVER
 
@@ -73,7 +73,7 @@ class Outlook:
         if s.crm_mon is not self._text:
             self._text, shown = s.crm_mon, _CLOCKS.sub("", s.crm_mon)
             if shown != self._shown:
-                self._shown, self._changed_at = shown, now
+                self._shown, self._changed_at, self._is_restless = shown, now, False
         holders = _holders(s, self._settings.resources)
         if holders != self._holders:
             self._holders, self._changed_at = holders, now
@@ -101,15 +101,17 @@ class Outlook:
 
     def _look_at_version(self, now: float) -> None:
         # The scheduler may have been asked about a state that came and went between two looks.
+        # Only its last answer to a new text is checked: a CIB may change unseen all the time.
+        is_last = self._asked_at >= self._changed_at + _AGAIN_SECONDS and not self._is_restless
         is_next_look = self._version_at < self._not_before <= self._board.glance().pacemaker_at
         is_long_ago = now - max(self._version_at, self._asked_at) >= _TIMED_SECONDS
-        if not (is_long_ago or (is_next_look and self._version)):
+        if not (is_long_ago or (is_last and is_next_look and self._version)):
             return
         self._version_at = now
         command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
         found = _version_of(ended(command, COMMAND_SECONDS).output)
         if found and found != self._version:
-            self._changed_at = now
+            self._changed_at, self._is_restless = now, True
 
     def _is_due(self, now: float) -> bool:
         reasons = [self._changed_at, self._changed_at + _AGAIN_SECONDS]
