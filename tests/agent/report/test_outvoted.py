@@ -25,7 +25,9 @@ def written(*looks: Look) -> list[str]:
         return str(facts.get("trouble", ""))
 
     def cibadmin(arguments: list[str]) -> str:
-        raise AssertionError(f"Pacemaker was never hidden, but: {arguments}")
+        assert "//transient_attributes[not(@id)]" in arguments
+        values.insert(1, "repair")
+        return ""
 
     introduction = Introduction(Settings(), attrd_updater, cibadmin, lambda *_, **__: None)
     for now, facts in looks:
@@ -33,12 +35,11 @@ def written(*looks: Look) -> list[str]:
         view = PacemakerView(
             facts.get("state", "online"),
             instances=("i-1",) if shown.startswith("i-1") else (),
-            heard=frozenset([] if shown.endswith("-unheard") else ["n1"]),
+            heard=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
         )
         heard = {"i-1": facts.get("heard_at", now)}
-        introduction.step(
-            Sight("n1", "i-1", now, view, advanced_at=heard, vote=facts.get("vote", ""))
-        )
+        said = {name: facts.get(name, "") for name in ("vote", "pacemaker_trouble")}
+        introduction.step(Sight("n1", "i-1", now, view, advanced_at=heard, **said))
     return values[1:]
 
 
@@ -65,6 +66,13 @@ def test_a_refusal_ends_when_the_arbiter_no_longer_hears_the_node() -> None:
 
 def test_a_ban_that_an_earlier_agent_left_is_lifted() -> None:
     assert written((0, {"shows": "outvoted"}), (1, {})) == ["i-1@0"]
+
+
+def test_the_cib_is_repaired_only_where_pacemaker_was_hidden_and_then_shows_no_attribute() -> None:
+    hidden: Look = (0, {"pacemaker_trouble": "denied"})
+    assert written(hidden, (1, {"shows": ""}), (2, {"shows": ""})) == ["repair", "i-1@1"]
+    assert written(hidden, (1, {})) == []
+    assert written((1, {"shows": ""})) == ["i-1@1"]
 
 
 def test_nothing_is_written_to_a_pacemaker_that_cannot_be_read() -> None:

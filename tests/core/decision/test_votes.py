@@ -29,6 +29,7 @@ WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
 KEEPS = ALONE._replace(keeps=True)
 GAVE_UP: dict[str, Any] = {"could_run": False, "why_not": "db has failed", "ballot": ALONE}
 FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
+ORDERED = address(order=Order("o-1", N2, False, NOW - 1_000, NOW + 60_000))
 
 
 def asking(**changes: Any) -> Node:
@@ -85,6 +86,11 @@ CASES = {
     ),
     "which waits for the lease": (
         with_n1(snapshot(dead(ballot=KEEPS), asking(), at=FORCED)),
+        LENT,
+        REFUSED,
+    ),
+    "but not by an order without force": (
+        with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking(), at=ORDERED)),
         LENT,
         REFUSED,
     ),
@@ -172,6 +178,11 @@ CASES = {
             )
         ),
         RECALLED,
+        REFUSED,
+    ),
+    "a holder that is kept from the service on purpose does not": (
+        with_n1(snapshot(standing_by(1, **GAVE_UP | {"why_not": "eip is disabled"}), asking())),
+        LENT,
         REFUSED,
     ),
     "a slow winner, which could not hand the service on": (
