@@ -6,10 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 from cluster.migrating import LUNCH_SECONDS, Migration
+from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 
 from lab.contest.contenders import Awseip
 from lab.real_site import install_agents, real_cluster
-from lab.site import ARBITERS
+from lab.site import ARBITERS, CLUSTER_ID
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * LUNCH_SECONDS)]
 
@@ -32,6 +33,18 @@ def configured(migration: Migration) -> str:
     return migration.place.cluster.run("n1", ["cibadmin", "-Q", "-o", "configuration"]).stdout
 
 
+def await_followed(migration: Migration, *resources: str) -> None:
+    """Until the arbiter knows from both nodes which addresses another agent moves."""
+    aws = migration.place.aws
+    store = DynamoDbStore(aws.client("dynamodb", "looks"), aws.outputs["TableName"])
+
+    def is_known() -> bool:
+        nodes = snapshot.nodes.values() if (snapshot := store.read(CLUSTER_ID)) else []
+        return [node.report and node.report.followed for node in nodes] == [resources] * 2
+
+    migration.place.cluster.wait_until(is_known, f"the arbiter follows {resources}", 90)
+
+
 def test_it_changes_nothing_unasked_or_on_the_standby(migration: Migration) -> None:
     (active, standby), before = migration.nodes, configured(migration)
     status, said = migration.type_on(active, "eip-agent", "setup")
@@ -44,7 +57,9 @@ def test_it_changes_nothing_unasked_or_on_the_standby(migration: Migration) -> N
 def test_the_page_migrates_a_cluster_without_a_move_and_without_a_restart(
     migration: Migration,
 ) -> None:
+    await_followed(migration, "eip")
     said = migration.set_up("migration.md", "on the active node", killed=True)
+    await_followed(migration)
     assert "this node is set up for a failover" in said
     assert all(kept in configured(migration) for kept in ('value="7"', 'rsc="eip"'))
     migration.await_well()

@@ -12,6 +12,7 @@ from botocore.exceptions import ClientError
 from core.conftest import NewCluster, moving_routes
 from core.harness import Cluster
 from core.local import Local, client
+from core.test_overlay import refuse
 from core.watch.watched import Forgetful, Heard, OnlyOne, writable
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.snapshot import Phase
@@ -97,22 +98,41 @@ def test_a_throttled_look_keeps_no_move_back(
     assert set(overlaid.world.leads_to("eip").values()) == {"n2"}
 
 
-@pytest.mark.parametrize(("left", "leads_to"), [(False, "n1"), (True, "n2")])
-def test_the_watch_does_not_fight_the_agent_that_a_cluster_has_left_to(
-    ec2: Any, overlaid: Cluster, routing: Local, *, left: bool, leads_to: str
-) -> None:
-    """docs/leave.md asks for a test of the failover, and the holder's last word is still fresh."""
-    tables = settle(routing, overlaid)
-    last = replace(overlaid.report("n1", state="started", cause="shutdown"), left=left)
-    routing.hear(last, after_seconds=60)
-    there = overlaid.world.nodes["n2"].interface_id
-    for table in tables:
+def move_by_the_old_agent(ec2: Any, cluster: Cluster, node: str) -> None:
+    there = cluster.world.nodes[node].interface_id
+    for table in cluster.world.overlays["eip"].tables:
         ec2.replace_route(
             RouteTableId=table, DestinationCidrBlock=f"{VIP}/32", NetworkInterfaceId=there
         )
-    routing.wait(15)
+
+
+@pytest.mark.parametrize(
+    ("said", "leads_to"), [({}, "n1"), ({"left": True}, "n2"), ({"followed": ("eip",)}, "n2")]
+)
+def test_the_watch_does_not_fight_the_old_agent_on_the_way_in_or_out(
+    ec2: Any, overlaid: Cluster, routing: Local, said: dict[str, Any], leads_to: str
+) -> None:
+    """The holder's last word is still a fresh claim when the old agent has moved the routes."""
+    settle(routing, overlaid)
+    routing.hear(replace(overlaid.report("n1", state="started"), **said), after_seconds=60)
+    move_by_the_old_agent(ec2, overlaid, "n2")
+    routing.wait(8)
     watch_of(overlaid, routing).run()
     assert set(overlaid.world.leads_to("eip").values()) == {leads_to}
+
+
+def test_a_move_that_is_stuck_is_not_resumed_once_the_cluster_has_left(
+    ec2: Any, overlaid: Cluster, routing: Local
+) -> None:
+    refuse(routing, settle(routing, overlaid)[0])
+    fail_over(routing, overlaid)
+    assert overlaid.address.phase is Phase.MOVING
+    for node, state in (("n2", "started"), ("n1", "stopped")):
+        routing.hear(replace(overlaid.report(node, state=state), left=True), after_seconds=5)
+    move_by_the_old_agent(ec2, overlaid, "n1")
+    routing.wait(3600)
+    watch_of(overlaid, routing).run()
+    assert set(overlaid.world.leads_to("eip").values()) == {"n1"}
 
 
 def test_an_address_that_is_tagged_for_another_cluster_leaves(

@@ -179,6 +179,21 @@ def test_the_nodes_own_state(node: str, options: str, state: str) -> None:
     assert built("", node, options).state == state
 
 
+@pytest.mark.parametrize(
+    ("name", "agent", "followed"),
+    [
+        ("eip", "ocf:heartbeat:awseip", ("eip",)),
+        ("eip", "ocf::heartbeat:aws-vpc-move-ip", ("eip",)),
+        ("eip", "ocf:eip-arbiter:eip", ()),
+        ("other", "ocf:heartbeat:awseip", ()),
+    ],
+)
+def test_an_address_that_another_agent_moves_is_only_followed(
+    name: str, agent: str, followed: tuple[str, ...]
+) -> None:
+    assert built(primitive(name, "Started", "n1", f'resource_agent="{agent}"')).followed == followed
+
+
 def test_red_node_health_is_a_failing_health_check() -> None:
     assert built("", 'online="true" health="red"').failing
     assert not built("", 'online="true" health="green"').failing

@@ -36,6 +36,11 @@ class TestR080Drift:
         there = holding(public_ips=("198.51.100.1", "203.0.113.10"))
         assert kept(decided(snapshot(there, standing_by()))) == "R999"
 
+    def test_an_address_that_another_agent_moves_is_left_alone(self) -> None:
+        at = address(changed_at_ms=NOW - 16_000)
+        cluster = snapshot(holding(public_ips=(), followed=("eip",)), standing_by(), at=at)
+        assert kept(decided(cluster)) == "R999"
+
     def test_a_silent_metadata_service_proves_nothing(self) -> None:
         assert kept(decided(snapshot(holding(public_ips=None), standing_by()))) == "R999"
 

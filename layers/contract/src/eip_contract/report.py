@@ -129,6 +129,7 @@ class NodeReport:
     was granted to it. `public_ips` is None when the metadata service did not answer. `peers` are
     the instances that have shared a Corosync membership with this node since its agent started.
     `left`: the agent stops, and has just seen that Pacemaker has no resource of ours.
+    `followed` names the resources whose address another resource agent, such as awseip, moves.
     """
 
     cluster_id: str
@@ -150,6 +151,7 @@ class NodeReport:
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
     left: bool = False
+    followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
 
     @property
@@ -159,6 +161,7 @@ class NodeReport:
 
     def to_detail(self) -> dict[str, Any]:
         """The `detail` of the EventBridge event, ready for `json.dumps`."""
+        optional = {"peers": list(self.peers), "followed": list(self.followed), "left": self.left}
         return {
             "schema_version": SCHEMA_VERSION,
             "cluster_id": self.cluster_id,
@@ -180,9 +183,8 @@ class NodeReport:
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "order": None if self.order is None else dataclasses.asdict(self.order),
-            **({"peers": list(self.peers)} if self.peers else {}),
+            **{name: value for name, value in optional.items() if value},
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
-            **({"left": True} if self.left else {}),
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
 
@@ -196,8 +198,7 @@ def parse_report(detail: Any) -> NodeReport:
     """
     if not isinstance(detail, dict):
         raise ReportRejected("malformed", "the report is not a JSON object")
-    version = detail.get("schema_version")
-    if version != SCHEMA_VERSION or isinstance(version, bool):
+    if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
         raise ReportRejected("schema_version", _other_version(version))
     p, corosync = Problems(), detail.get("corosync_cluster")
     report = NodeReport(
@@ -225,6 +226,7 @@ def parse_report(detail: Any) -> NodeReport:
         peers=p.texts("peers", detail.get("peers", []), INSTANCE_ID, MAX_NODES),
         corosync_cluster="" if corosync is None else p.text("corosync_cluster", corosync, NAME),
         left=p.flag("left", detail.get("left", False)),
+        followed=p.texts("followed", detail.get("followed", []), NAME, MAX_RESOURCES),
         ballot=Ballot.read(p, detail["ballot"]) if "ballot" in detail else None,
     )
     for resource in report.awaiting:

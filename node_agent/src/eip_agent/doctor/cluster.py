@@ -13,18 +13,11 @@ from eip_agent.doctor.sight import judge_acls
 from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.health import ATTRIBUTE
-from eip_agent.observe.pacemaker import options_of
+from eip_agent.observe.pacemaker import options_of, other_movers
 from eip_agent.observe.quorum import MODEL, members, quorate_without
-from eip_agent.observe.roles import base_name
 from eip_agent.observe.simulating import Case, Simulation, check_whole, fencing_option
 from eip_agent.remember.sight import PacemakerView
 
-_RIVALS = (
-    "ocf:heartbeat:awseip",
-    "ocf:heartbeat:eip",
-    "ocf:heartbeat:aws-vpc-move-ip",
-    "ocf:suse:aws-vpc-move-ip",
-)
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
 TWO_NODES, SYNC_TIMEOUT, UNIT = 2, "3000", "/etc/systemd/system/corosync-qdevice.service"
@@ -220,12 +213,6 @@ def _health(cib: Cib) -> Iterator[Finding]:
 
 
 def _rivals(cib: Cib) -> Iterator[Finding]:
-    """Other agents that move addresses, by a template of their own or not."""
-    found = {
-        (base_name(each), each.get("resource_agent", ""))
-        for each in cib.shown.iterfind("resources//resource")
-        if each.get("resource_agent") in _RIVALS
-    }
-    for name, agent in sorted(found):
+    for name, agent in sorted(other_movers(cib.shown).items()):
         text = f"{name} is a {agent}: it moves an address behind the arbiter's back"
         yield failure("Other agents", text, f"pcs resource delete {name}, once ours is tried")

@@ -21,6 +21,8 @@ INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
 UNHEARD, LOST, OUTVOTED = "-unheard", "outvoted", "eip-arbiter-outvoted"
 NO_XML = "crm_mon prints no XML"
 
+_MOVERS = ("heartbeat:awseip", "heartbeat:eip", "heartbeat:aws-vpc-move-ip", "suse:aws-vpc-move-ip")
+
 _BANNING = ("start", "monitor", "asyncmon", "promote")
 """What may keep a resource off a node once it has failed there; a failed stop blocks it instead."""
 
@@ -103,6 +105,15 @@ def options_of(root: ET.Element) -> Mapping[str, str]:
     """The cluster options in force, as far as `crm_mon` shows them."""
     options = root.find("summary/cluster_options")
     return {} if options is None else options.attrib
+
+
+def other_movers(root: ET.Element) -> dict[str, str]:
+    """The resources that move an address by another resource agent, each with that agent."""
+    return {
+        base_name(each): agent
+        for each in root.iterfind("resources//resource")
+        if (agent := each.get("resource_agent", "")).endswith(_MOVERS)
+    }
 
 
 def _spelled(name: str, nodes: Iterable[str]) -> str:
@@ -200,6 +211,7 @@ def _with_resources(
         broken=broken & unfinished,
         unfinished=unfinished,
         promotable=frozenset(clone.get("id", "") for clone in promotable),
+        followed=tuple(sorted(roles.keys() & other_movers(root))),
         roles=roles,
         running_on=running_on,
         tops=tops,

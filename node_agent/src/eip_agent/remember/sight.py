@@ -34,6 +34,7 @@ class PacemakerView:
     `heard`: the members whose agents say that the arbiter takes in their reports.
     `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
     `promotable`: the clones that have a promoted role.
+    `followed`: the watched resources whose address another resource agent moves.
     """
 
     state: str = "unknown"
@@ -57,6 +58,7 @@ class PacemakerView:
     unfinished: frozenset[str] = frozenset()
     broken: frozenset[str] = frozenset()
     promotable: frozenset[str] = frozenset()
+    followed: tuple[str, ...] = ()
     instances: tuple[str, ...] = ()
     heard: frozenset[str] = frozenset()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)

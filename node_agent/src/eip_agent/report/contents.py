@@ -174,6 +174,7 @@ def news(report: NodeReport) -> tuple[object, ...]:
         report.public_ips,
         report.order,
         report.peers,
+        report.followed,
         report.ballot,
         report.next_report_within_ms,
     )

@@ -175,6 +175,7 @@ class Reporter:
             order=self._orders.progress,
             peers=tuple(sorted(s.peers)),
             corosync_cluster=s.corosync_cluster,
+            followed=s.pacemaker.followed,
             ballot=contents.ballot(s),
         )
         return dataclasses.replace(report, cause=contents.cause(self.last, report))

@@ -79,6 +79,7 @@ _REPORT = Codec(
     failing="f",
     public_ips="ips",
     left="lf",
+    followed="fo",
     ballot=Key(key.BALLOT, lambda raw: Ballot(*raw)),
     order=Key("o", lambda raw: OrderProgress(*raw), _from_progress),
 )

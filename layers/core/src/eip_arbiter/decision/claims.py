@@ -76,6 +76,16 @@ def gave_up(node: Node, resource: str) -> str | None:
     return {"stopped": "does not run it", "failed": "failed it"}.get(state_on(node, resource))
 
 
+def has_left(node: Node | None) -> bool:
+    """Whether the node's last word was that its cluster needs the arbiter no more."""
+    return bool(node and node.report and node.report.left)
+
+
+def is_followed(node: Node, resource: str) -> bool:
+    """Whether another resource agent moves the address: what looks like drift is its failover."""
+    return has_left(node) or bool(node.report and resource in node.report.followed)
+
+
 def unhealthy(failing: tuple[str, ...]) -> str:
     """What a node's health checks say, after its name."""
     return f"is unhealthy: its agent reports {quoted(*failing)}"

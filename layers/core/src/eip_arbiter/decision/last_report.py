@@ -34,6 +34,7 @@ class LastReport:
     order: OrderProgress | None = None
     late_ms: int = 0
     left: bool = False
+    followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
 
     @property
@@ -62,5 +63,6 @@ class LastReport:
             order=report.order,
             late_ms=late_ms,
             left=report.left,
+            followed=report.followed,
             ballot=report.ballot,
         )

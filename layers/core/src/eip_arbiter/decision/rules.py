@@ -96,7 +96,7 @@ def r030_moving(case: Case) -> Decision | None:
 
 def r031_resume(case: Case) -> Decision | None:
     """A move is under way, its deadline has passed, and it still goes to the right node."""
-    if not _goes_on(case):
+    if not _goes_on(case) or claims.has_left(case.holder):
         return None
     name, term = case.name(case.address.holder), case.address.term
     return Resume(
@@ -180,6 +180,8 @@ def r080_drift(case: Case) -> Decision | None:
     if holder is None or holder.report is None or not case.claims(holder):
         return None
     if case.claimants and not case.holder_answers:
+        return None
+    if claims.is_followed(holder, case.address.resource):
         return None
     ips, is_told = holder.report.public_ips, case.address.private_ip_index is not None
     if ips is None or not is_told or case.address.public_ip in ips:

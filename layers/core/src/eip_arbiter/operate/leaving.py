@@ -46,7 +46,7 @@ def _refuse_while_needed(snapshot: Snapshot, gone: Collection[str], now_ms: int)
     """Silence is not evidence: a node has left when its agent, EC2 or the operator says so."""
     holders = {address.holder for address in snapshot.addresses.values()}
     nodes = sorted(snapshot.nodes.values(), key=lambda n: (n.instance_id not in holders, n.name))
-    nodes = [n for n in nodes if not (n.report and n.report.left)]
+    nodes = [n for n in nodes if not claims.has_left(n)]
     nodes = [n for n in nodes if claims.instance_goes(n) != "terminated"]
     if heard := [node.name for node in nodes if claims.is_fresh(node, now_ms)]:
         raise RefusedError(

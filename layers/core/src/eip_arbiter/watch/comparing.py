@@ -11,6 +11,7 @@ from eip_contract.report import ReportRejected
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.claims import is_followed
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.looks import Preflight
@@ -97,10 +98,8 @@ def put_in_place(arbiter: Arbiter, snapshot: Snapshot, places: Places) -> Snapsh
         address = snapshot.addresses[resource]
         case = Case(snapshot, address, arbiter.policy, arbiter.clock())
         where, place = elsewhere(case, places), places.get(address.allocation_id)
-        if not where or case.holder is None or case.is_paused:
+        if not where or not case.holder or case.is_paused or is_followed(case.holder, resource):
             continue
-        if case.holder.report and case.holder.report.left:
-            continue  # Its last word was a claim, but the address is another agent's to move now.
         is_here = place and place.interface_id == case.holder.interface_id
         if is_here or (address.private_ip_index is None and case.claims(case.holder)):
             why = f"{address.public_ip} goes back to {case.holder.name}: EC2 had it {where}"
