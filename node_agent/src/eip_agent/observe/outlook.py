@@ -110,7 +110,7 @@ class Outlook:
         self._version_at = now
         command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
         found = _version_of(ended(command, COMMAND_SECONDS).output)
-        if found and found != self._version:
+        if found and found != self._version and self._changed_at < now:
             self._changed_at, self._is_restless = now, True
 
     def _is_due(self, now: float) -> bool:
