@@ -24,7 +24,7 @@ def in_namespace(namespace: str, name_prefix: str = "") -> list[int]:
         if not entry.name.isdigit() or pid_namespace(int(entry.name)) != namespace:
             continue
         stat = _stat(int(entry.name))
-        if stat is not None and stat[0].startswith(name_prefix) and stat[1] != "Z":
+        if stat is not None and stat[0].startswith(name_prefix) and stat[1]:
             found.append(int(entry.name))
     return found
 
@@ -39,15 +39,17 @@ def child_of(parent: int) -> int | None:
     return None
 
 
-def _stat(pid: int) -> tuple[str, str, int] | None:
-    """Read name, state letter and parent of a process."""
+def _stat(pid: int) -> tuple[str, bool, int] | None:
+    """Read the name of a process, whether it lives, and its parent."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
         return None
     name, _, rest = text.partition("(")[2].rpartition(") ")
-    state, parent, *_ = rest.split()
-    return name, state, int(parent)
+    state, parent, *more = rest.split()
+    # It shows as a zombie once its first thread has ended; the others keep its sockets open.
+    threads = int(more[15])  # field 20 in proc_pid_stat(5)
+    return name, state != "Z" or threads > 1, int(parent)
 
 
 class NodeProcess:
