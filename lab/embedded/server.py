@@ -125,7 +125,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def _answer(self) -> None:
         arrived, wall = time.monotonic(), time.time()
-        body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        length = int(self.headers.get("Content-Length") or 0)
+        if len(body := self.rfile.read(length)) < length:
+            raise ConnectionAbortedError("the client went away in the middle of its request")
         headers = {name.lower(): value for name, value in self.headers.items()}
         request: Request | None = None
         outcome = ""

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import socket
 import threading
 import time
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 import boto3
 import pytest
@@ -165,6 +167,14 @@ def test_foreign_keys_and_other_regions_are_refused(aws: EmbeddedAws) -> None:
         client(aws.region, "AKIDEXAMPLE").describe_addresses()
     with pytest.raises(ClientError, match="InvalidRegion"):
         client("us-east-1", aws.credentials("n1")[0]).describe_addresses()
+
+
+def test_a_request_whose_client_died_before_its_body_is_no_request(aws: EmbeddedAws) -> None:
+    url = urlsplit(aws.endpoint_url)
+    with socket.create_connection((url.hostname, url.port or 80), timeout=30) as client:
+        client.sendall(b"POST / HTTP/1.1\r\nContent-Length: 131\r\n\r\n")
+        client.shutdown(socket.SHUT_WR)
+        assert client.recv(100) == b""
 
 
 def test_only_one_runs_in_a_process(aws: EmbeddedAws) -> None:
