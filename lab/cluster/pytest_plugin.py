@@ -122,7 +122,7 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def _ends_of_logs() -> Iterator[tuple[str, str]]:
-    """They end with the enclosure, and a rare failure in CI is not seen a second time."""
+    """The last lines of each node's log, which is otherwise lost with the enclosure."""
     for node in sorted(enclosure.STATE.glob("nodes/*")):
         for log in node.glob("disk/var/log/pacemaker/pacemaker.log"):
             lines = filter(_WORTH_READING.search, log.read_text(errors="replace").splitlines())
