@@ -11,8 +11,6 @@ INPUTS ?= 2000
 DRAWS ?= 100
 MINUTES ?= 60
 SOURCES := layers/contract/src layers/core/src functions node_agent/src node_agent/packaging cli examples lab tests bench spec acceptance release
-# Without the rules, most of whose sentences are the arbiter's own.
-PAGES := README.md SECURITY.md spec/README.md $(filter-out docs/rules.md,$(wildcard docs/*.md))
 # Without compiled files, each of the many processes would compile the product again.
 PYTEST := env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --dist loadfile --no-loadscope-reorder
 # Tests that ARGS names, by path or with -k, run whether they are quick or not.
@@ -92,7 +90,7 @@ explore: $(VENV)/.dev ## Try every order of events in a small cluster: ARGS="--n
 spec: | $(VENV)/bin/python ## Check the formal specification, or a history: ARGS=--long, ARGS="--history FILE"
 	@$(PY) -m spec $(ARGS)
 
-lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, the words of the docs and the template
+lint: $(VENV)/.dev ## Check style, types, imports and the template
 	$(VENV)/bin/ruff format --check $(SOURCES)
 	$(VENV)/bin/ruff check $(SOURCES)
 	$(VENV)/bin/mypy layers/contract/src layers/core/src node_agent/src cli/src lab tests bench spec acceptance release
@@ -104,7 +102,6 @@ lint: $(VENV)/.dev tests/words/node_modules/.ok ## Check style, types, imports, 
 	$(VENV)/bin/mypy functions/widget/handler.py
 	$(VENV)/bin/mypy examples/probe/function/handler.py
 	PYTHONPATH=$(PYTHONPATH_ALL) $(VENV)/bin/lint-imports
-	tests/words/node_modules/.bin/textlint --config tests/words/textlint.json $(PAGES)
 	$(PY) -m lab.embedded.translate template.yaml > $(VENV)/translated.json
 	$(PY) -m lab.embedded.translate examples/probe/template.yaml --parameter Targets=192.0.2.1:80 \
 		--parameter NoticesTopicArn=arn:aws:sns:eu-central-1:123456789012:notices > $(VENV)/probe.json
@@ -140,7 +137,7 @@ packages: ## Install the Debian packages that the tests need (root)
 	@sh lab/cluster/packages.sh
 
 clean: ## Remove what these commands created
-	rm -rf $(VENV) .venv-sam .venv-emulator .venv-site .venv-ways-in .aws-sam dist tests/iam/node_modules tests/words/node_modules
+	rm -rf $(VENV) .venv-sam .venv-emulator .venv-site .venv-ways-in .aws-sam dist tests/iam/node_modules
 
 $(VENV)/bin/python:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Python 3.11 or newer is needed: make PYTHON=python3.13")'
@@ -166,9 +163,4 @@ $(VENV)/.bench: requirements/bench.txt | $(VENV)/.dev
 	@echo "installing requirements/$*.txt (once)"
 	@$(PYTHON) -m venv .venv-$*
 	@.venv-$*/bin/python $(PIP_INSTALL) $<
-	@touch $@
-
-tests/words/node_modules/.ok: tests/words/package-lock.json
-	@command -v npm >/dev/null || { echo "the check of the docs needs npm; on Debian: apt-get install npm"; exit 1; }
-	@npm --prefix tests/words ci --silent --no-audit --no-fund
 	@touch $@

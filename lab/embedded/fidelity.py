@@ -30,7 +30,6 @@ def corrects(*names: str) -> Callable[[T], T]:
         for name in names:
             if CORRECTIONS.setdefault(name, place) != place:
                 raise ValueError(f"{name} is the name of {CORRECTIONS[name]}")
-        made.corrects = names  # type: ignore[attr-defined]
         return made
 
     return mark

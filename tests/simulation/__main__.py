@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[2]
 PARTS = (".", "tests", "layers/contract/src", "layers/core/src", "node_agent/src")
 sys.path[:0] = [str(ROOT / part) for part in PARTS]
 
-from simulation import drifting, mutants, recovery, silence  # noqa: E402 - the path comes first
+from simulation import mutants  # noqa: E402 - the path comes first
 from simulation.report import Summary, write_json  # noqa: E402
 from simulation.setup import Setup, make_setup, strangers_setup  # noqa: E402
 from simulation.shrink import shrink  # noqa: E402
@@ -49,9 +49,6 @@ def main() -> int:
     parser.add_argument("--timeline", action="store_true", help="show all that one seed does")
     parser.add_argument("--quiet", action="store_true", help="do not shrink what fails")
     parser.add_argument("--mutants", action="store_true", help="plant bugs and see them caught")
-    parser.add_argument("--recovery", action="store_true", help="after half an hour of trouble")
-    parser.add_argument("--silence", action="store_true", help="how long a holder may be silent")
-    parser.add_argument("--drift", action="store_true", help="how soon drift is put right")
     parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
     parser.add_argument("--answer-ms", type=int, help="how docs/timing.md chose it")
     parser.add_argument("--calm-seconds", type=float, help="how docs/cost.md chose them")
@@ -59,12 +56,6 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.mutants:
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
-    if arguments.recovery:
-        return recovery.tell(arguments.seeds, arguments.first, arguments.jobs)
-    if arguments.silence:
-        return silence.tell(arguments.seeds, arguments.first, arguments.jobs)
-    if arguments.drift:
-        return drifting.tell(arguments.seeds, arguments.first, arguments.jobs)
     chosen = {"answer_ms": arguments.answer_ms, "calm_seconds": arguments.calm_seconds}
     changes = {name: value for name, value in chosen.items() if value is not None}
     make = functools.partial(

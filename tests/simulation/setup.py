@@ -107,7 +107,6 @@ class Setup:
     public_ways: bool = False
     second_way: bool = False
     start_seconds: float = 60.0
-    drift_ms: int = Policy().drift_ms
     metadata_lag_seconds: float = METADATA_LAG_SECONDS
     overlay: Overlay | None = None
     group: bool = False

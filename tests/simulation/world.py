@@ -206,7 +206,7 @@ class World:
         )
         self.region.calm_from = setup.calm_from
         self.region.skews = setup.skews
-        self.region.set_policy(answer_ms=setup.answer_ms, drift_ms=setup.drift_ms)
+        self.region.set_policy(answer_ms=setup.answer_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
         self.strangers = [Strangers(self, setup)] if setup.strangers else []
