@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[2]
 PARTS = (".", "tests", "layers/contract/src", "layers/core/src", "node_agent/src")
 sys.path[:0] = [str(ROOT / part) for part in PARTS]
 
-from simulation import mutants  # noqa: E402 - the path comes first
+from simulation import digests, mutants  # noqa: E402 - the path comes first
 from simulation.report import Summary, write_json  # noqa: E402
 from simulation.setup import Setup, make_setup, strangers_setup  # noqa: E402
 from simulation.shrink import shrink  # noqa: E402
@@ -53,7 +53,25 @@ def main() -> int:
     parser.add_argument("--answer-ms", type=int, help="how docs/timing.md chose it")
     parser.add_argument("--calm-seconds", type=float, help="how docs/cost.md chose them")
     parser.add_argument("--only", default="", help="mutants whose name has this in it")
+    parser.add_argument(
+        "--digests",
+        choices=("compare", "record"),
+        help="compare the seeds with their recorded digests, or record all digests again",
+    )
+    parser.add_argument("--events", action="store_true", help="print the events of seed --first")
+    parser.add_argument(
+        "--diff",
+        nargs="?",
+        const="",
+        metavar="COMMIT",
+        help="print the first event of seed --first that differs from COMMIT "
+        "(by default, the commit that recorded the digests)",
+    )
     arguments = parser.parse_args()
+    if arguments.digests:
+        return check_digests(arguments)
+    if arguments.diff is not None:
+        return digests.diff(arguments.first, arguments.diff)
     if arguments.mutants:
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
     chosen = {"answer_ms": arguments.answer_ms, "calm_seconds": arguments.calm_seconds}
@@ -61,6 +79,9 @@ def main() -> int:
     make = functools.partial(
         _setup, strangers_setup if arguments.strangers else make_setup, changes
     )
+    if arguments.events:
+        print("\n".join(run(make(arguments.first), keep_timeline=True).event_lines))
+        return 0
     if arguments.timeline:
         setup = make(arguments.first)
         result = run(setup, keep_timeline=True)
@@ -68,6 +89,14 @@ def main() -> int:
         print(f"violations: {result.violations or 'none'}")
         return bool(result.violations)
     return many(arguments, make)
+
+
+def check_digests(arguments: argparse.Namespace) -> int:
+    """Compare or record digests. Recording runs all seeds, so the file describes one version."""
+    if arguments.digests == "record":
+        return digests.record(list(results(digests.RECORDED_SEEDS, arguments.jobs, make_setup)))
+    seeds = range(arguments.first, arguments.first + arguments.seeds)
+    return digests.compare(list(results(seeds, arguments.jobs, make_setup)))
 
 
 def many(arguments: argparse.Namespace, make: Make) -> int:

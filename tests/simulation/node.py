@@ -236,6 +236,7 @@ class Node:
 
     def crm_resource(self, arguments: list[str]) -> str:
         """The five things that an agent asks of Pacemaker."""
+        self.region.watch.record("crm-resource", node=self.key, arguments=",".join(arguments))
         if self.peer.stack != "up":
             return "exit status 102: Not connected"
         resource = arguments[arguments.index("--resource") + 1]

@@ -51,15 +51,17 @@ OPERATE_SECONDS = 25.0
 class Telemetry:
     """Counts what the arbiter tells; keeps the sentences where somebody wants to read them."""
 
-    def __init__(self, tell: Callable[[str], None]) -> None:
-        self._tell = tell
+    def __init__(self, tell: Callable[[str], None], record_rule: Callable[[str], None]) -> None:
+        self._tell, self._record_rule = tell, record_rule
 
     def decided(self, rule: str, sentence: str, **_: Any) -> None:
         """Told."""
+        self._record_rule(rule)
         self._tell(f"arbiter: {rule}: {sentence}")
 
     def kept(self, rule: str, sentence: str, **_: Any) -> None:
         """Told."""
+        self._record_rule(rule)
         self._tell(f"arbiter: {rule}: {sentence}")
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
@@ -112,7 +114,7 @@ class Region:
             store=ports,
             floating_ips=ports.floating_ips,
             inventory=ports,
-            telemetry=Telemetry(tell),
+            telemetry=Telemetry(tell, watch.record_rule),
             policy=self.policy,
             clock=self.clock_ms,
             announcer=Notices(self),

@@ -123,6 +123,7 @@ class CountedEc2(ElasticIpPort):
 
     def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
         """Why EC2 would refuse."""
+        self._region.watch.record("ec2-call", call="dry-run", subject=interface_id)
         self._come(DRY_RUN_SECONDS)
         if self._region.weather.strikes("ec2_error"):
             return "RequestLimitExceeded"
@@ -236,6 +237,7 @@ class Preflight(CountedEc2):
         }
 
     def _asked(self) -> None:
+        self._region.watch.record("ec2-call", call="describe", subject=None)
         self._come(DESCRIBE_SECONDS)
         if self._region.weather.strikes("ec2_error"):
             raise MoveFailedError("RequestLimitExceeded", "throttled")

@@ -125,6 +125,7 @@ class RouteClient(_Steps):
             ReadTimeoutError: the client gave up, whatever becomes of the call.
         """
         region, weather, invocation = self._region, self._region.weather, self.invocation()
+        region.watch.record("ec2-call", call=operation, subject=None)
         invocation.calls += 1
         number = invocation.calls
         for fate in FATES:

@@ -29,6 +29,7 @@ class ToldByNodes(Watch):
     def operation(self, node: Node, resource: str, action: str, code: int, *, marked: bool) -> None:
         """The resource agent ended an action."""
         self.world.tell(f"{node.key}: {action} {resource} -> {code}")
+        self.record("ocf-action", node=node.key, resource=resource, action=action, exit=code)
         if action == "stop" and code == 0:
             self.stopped_by_pacemaker(node, resource)
         if action in ("start", "monitor") and code == 0:
@@ -60,6 +61,7 @@ class ToldByNodes(Watch):
 
     def reported(self, node: Node, report: NodeReport) -> None:
         """A node's report leaves; noted is what really runs there by then."""
+        self._record_report(node, report)
         key = (report.instance_id, report.incarnation, report.seq)
         if self._said.get(key) != report:
             # Whoever has the node's keys may have used its numbers before.
@@ -89,6 +91,18 @@ class ToldByNodes(Watch):
                 self.ran_when_sent[key] = frozenset(running)
         if node.agent and report is node.agent.last_report:
             self.sayings.said(node, report)
+
+    def _record_report(self, node: Node, report: NodeReport) -> None:
+        states = (f"{name}:{each.state}" for name, each in sorted(report.resources.items()))
+        self.record(
+            "report-sent",
+            node=node.key,
+            seq=report.seq,
+            resources=",".join(states),
+            claims=",".join(sorted(report.awaiting)),
+            suspects=",".join(sorted(suspect.node_name for suspect in report.suspects)),
+            next_ms=report.next_report_within_ms,
+        )
 
     def rebooted(self, node: Node) -> None:
         """A node that is well is shut down; what it runs is stopped, and that has to be said."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.decision.policy import LATE_MS
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from simulation.invocation import Invocation
     from simulation.routes import RouteChange
 
+RULE_ID = re.compile(r"R\d{3}")
 MINUTE_SECONDS = 60.0
 PLANNED_SECONDS = 60.0
 FOLLOWS_PACEMAKER = ("R050", "R061")
@@ -29,6 +31,8 @@ class ToldByRegion(Watch):
 
     def recorded(self, report: NodeReport, received_at_ms: int, outcome: Any) -> None:
         """The store was given a report."""
+        sender, is_stored = self.node(report.instance_id).key, isinstance(outcome, Committed)
+        self.record("report-received", node=sender, seq=report.seq, stored=is_stored)
         if self.world.region.is_of_old:
             return
         self.lately.append(report)
@@ -51,6 +55,7 @@ class ToldByRegion(Watch):
 
     def committed(self, before: Snapshot, after: Address, read: Snapshot) -> None:
         """The store took a commit, which was decided on what was `read` before."""
+        self._record_address("commit", before.cluster_id, after)
         old = before.addresses[after.resource]
         key = (after.allocation_id, after.term)
         if self.world.region.is_of_old:
@@ -100,6 +105,22 @@ class ToldByRegion(Watch):
         self.grants[key] = Grant(self.now, after.holder, old, after)
         self.last_granted[after.allocation_id] = (self.now, old.holder)
 
+    def record_rule(self, label: str) -> None:
+        """Record the rule that the arbiter logged. Other log labels may be reworded."""
+        if RULE_ID.fullmatch(label):
+            self.record("decision", rule=label)
+
+    def _record_address(self, kind: str, cluster_id: str, address: Address) -> None:
+        self.record(
+            kind,
+            cluster=cluster_id,
+            resource=address.resource,
+            rule=address.rule,
+            term=address.term,
+            active=self.node(address.holder).key if address.holder else None,
+            requested=self.node(address.order.target).key if address.order else None,
+        )
+
     def _note_grant(self, old: Address, after: Address) -> None:
         result = self.world.result
         changed = "" if after.holder != old.holder else " (same holder)"
@@ -111,6 +132,7 @@ class ToldByRegion(Watch):
 
     def settled(self, snapshot: Snapshot, address: Address) -> None:
         """The store took a settlement."""
+        self._record_address("move-finished", snapshot.cluster_id, address)
         if self.world.region.is_of_old:
             return
         self.check(invariants.i1_settled_where_it_was_put, snapshot.cluster_id, address.resource)
@@ -121,6 +143,8 @@ class ToldByRegion(Watch):
 
     def landed(self, landing: Landing) -> None:
         """A call of the arbiter took effect in EC2."""
+        target = landing.after.interface_id if landing.after else None
+        self.record("association-changed", address=landing.allocation_id, interface=target)
         self._judge_call(landing)
         if landing.is_move:
             grant = self._grant(landing)
@@ -131,6 +155,8 @@ class ToldByRegion(Watch):
         """A call that an invocation made for a cluster changed a route."""
         led = change.landing.after.interface_id if change.landing.after else "nowhere"
         self.world.tell(f"EC2: {change.destination} of {change.table_id} leads to {led}")
+        target = change.landing.after.interface_id if change.landing.after else None
+        self.record("route-changed", table=change.table_id, to=change.destination, interface=target)
         self.check(routing.only_declared_routes, cluster_id, change)
         if not change.landing.allocation_id:
             return
@@ -157,10 +183,12 @@ class ToldByRegion(Watch):
 
     def called_ec2(self, kind: str, who: str) -> None:
         """An invocation calls EC2, for an address, a cluster or an instance."""
+        self.record("ec2-call", call=kind, subject=who)
         self.ec2_calls[kind, who, int(self.now // MINUTE_SECONDS)] += 1
 
     def noticed(self, kind: str, cluster_id: str, resource: str) -> None:
         """A notice goes out to people."""
+        self.record("alert", cluster=cluster_id)
         self.notices[kind, cluster_id, resource, int(self.now // MINUTE_SECONDS)] += 1
 
     def new_table(self) -> None:
@@ -174,6 +202,7 @@ class ToldByRegion(Watch):
 
     def registered(self, cluster_id: str) -> None:
         """The store took a node and its cluster's addresses in."""
+        self.record("registration", cluster=cluster_id)
         if cluster_id not in self._doubled and not self.world.region.is_of_old:
             problem = bounds.one_entry_each(self, cluster_id)
             if problem:
@@ -182,6 +211,7 @@ class ToldByRegion(Watch):
 
     def pause_written(self, before: Snapshot, until_ms: int) -> None:
         """The store took a pause, or its end."""
+        self.record("pause", cluster=before.cluster_id, until_ms=until_ms)
         problem = operators.pause_is_not_shortened(self, before, until_ms)
         if problem:
             self.violate(f"pause_is_not_shortened: {problem}")

@@ -18,6 +18,7 @@ from eip_contract.report import NodeReport
 from simulation import bounds
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
+from simulation.event_log import Field
 
 if TYPE_CHECKING:
     from simulation.faults import Fault
@@ -125,6 +126,10 @@ class Watch:
     def now(self) -> float:
         """True time."""
         return self.world.loop.now
+
+    def record(self, kind: str, /, **fields: Field) -> None:
+        """Add an event to the run's event log, and so to its digest."""
+        self.world.event_log.record(self.now, kind, **fields)
 
     def check(self, judge: Callable[..., str | None], *arguments: Any) -> None:
         """Notes what an invariant has to say."""

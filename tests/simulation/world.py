@@ -19,6 +19,7 @@ from simulation.acts import Scene
 from simulation.clock import EPOCH_SECONDS, Loop
 from simulation.configuration import Configuration
 from simulation.ec2 import MEDDLED, Instance
+from simulation.event_log import EventLog
 from simulation.faults import ACTS, Fault
 from simulation.invocation import Invocation
 from simulation.node import Node
@@ -187,6 +188,8 @@ class Result:
     simulated_seconds: float = 0.0
     events: int = 0
     timeline: list[str] = field(default_factory=list)
+    event_lines: list[str] = field(default_factory=list)
+    digest: str = ""
 
 
 class World:
@@ -196,6 +199,7 @@ class World:
         self.setup = setup
         self.result = Result(setup)
         self._keep_timeline = keep_timeline
+        self.event_log = EventLog(keep_lines=keep_timeline)
         self.loop = clock.CURRENT.loop = Loop()
         self.rng = random.Random(f"{setup.seed} world")
         self.weather = Weather(random.Random(f"{setup.seed} weather"), dict(setup.climate))
@@ -244,11 +248,13 @@ class World:
         result.violations = self.watch.violations
         result.happened = self.weather.happened
         result.simulated_seconds, result.events = self.loop.now, self.loop.events
+        result.event_lines, result.digest = self.event_log.lines, self.event_log.digest
         return result
 
     def _begin(self, fault: Fault) -> None:
         cluster = self.clusters[fault.cluster]
         self.tell(f"FAULT {fault}")
+        self._record_fault("fault-start", fault)
         self.result.injected[fault.kind] += 1
         self.watch.fault(cluster, fault)
         end = ACTS[fault.kind](Scene(self, cluster, fault))
@@ -257,8 +263,14 @@ class World:
 
     def _end(self, fault: Fault, end: Any) -> None:
         self.tell(f"fault is over: {fault}")
+        self._record_fault("fault-end", fault)
         self.watch.fault_over(self.clusters[fault.cluster], fault)
         end()
+
+    def _record_fault(self, kind: str, fault: Fault) -> None:
+        """Identify the fault by its position in the schedule, so that faults can be renamed."""
+        node = self.clusters[fault.cluster].node(fault)
+        self.watch.record(kind, node=node.key, fault=self.setup.faults.index(fault))
 
     def _calm(self) -> None:
         """All faults end, all that is down comes up."""
