@@ -58,6 +58,8 @@ class FakeRegion:
     takes_in: bool = True
     """Whether a function runs: EventBridge takes reports all the same."""
     metadata_up: bool = True
+    metadata_faults: dict[str, tuple[int, str] | None] = field(default_factory=dict)
+    """The status and body that IMDS returns for paths with a given suffix. None hangs."""
     metadata_dates: bool = True
     aws_dates: bool = True
     ahead_of_agent: tuple[int, int] | None = None
@@ -188,6 +190,9 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self.headers.get("X-aws-ec2-metadata-token") != self.region.token:
             return self._send(401, "")
+        for suffix, response in list(self.region.metadata_faults.items()):
+            if self.path.endswith(suffix):
+                return self._send(*response) if response else time.sleep(3)
         base = "/latest/meta-data/"
         asked = self.path.endswith("public-ipv4s")
         self.region.metadata_reads += asked

@@ -137,6 +137,7 @@ class Agent:
             (watchers.watch_links, never),
             (watchers.read_status, board.status_wake),
             (watchers.ask_metadata, board.metadata_wake),
+            (watchers.refresh_credentials, never),
             (self._follow_up, board.order_wake),
             (self._health.step, never),
             (self._outlook.step, board.outlook_wake),

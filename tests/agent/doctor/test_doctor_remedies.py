@@ -256,7 +256,8 @@ def test_why_the_role_gives_no_keys_is_kept(
     said = '{"Code": "AssumeRoleUnauthorizedAccess", "Message": "EC2 cannot assume the role."}'
     service = MetadataService(node.url)
     monkeypatch.setattr(
-        service, "_get", lambda path, **_: "role" if path.endswith("credentials/") else said
+        "eip_agent.observe.metadata._Session.get",
+        lambda _self, path, **_: "role" if path.endswith("credentials/") else said,
     )
     with pytest.raises(ExchangeError) as caught:
         service.credentials()

@@ -249,6 +249,7 @@ class Operations:
             "looking": s.pacemaker_trouble or "ok",
             "reading": s.status_trouble or "ok",
             "metadata": board.asking_metadata.trouble or "ok",
+            "credentials": board.refreshing_credentials.trouble or "ok",
             "keeping": board.keeping.trouble or "ok",
             "lasts_seconds": {
                 **self._reporter.lasts_seconds(),
@@ -256,6 +257,7 @@ class Operations:
                 "looking": board.looking.lasts_seconds,
                 "reading": board.reading.lasts_seconds,
                 "metadata": board.asking_metadata.lasts_seconds,
+                "credentials": board.refreshing_credentials.lasts_seconds,
                 "unregistered": _lasts(s, s.unregistered_since),
             },
             "status_age_seconds": _lasts(s, s.status_at),

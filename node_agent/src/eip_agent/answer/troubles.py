@@ -12,6 +12,7 @@ _SENTENCES = {
     "reading": "the state cannot be read{since}: {}",
     "looking": "Pacemaker cannot be read{since}: {}",
     "metadata": "the metadata service does not answer{since}: {}",
+    "credentials": "the instance role's credentials cannot be refreshed{since}: {}",
     "keeping": "the state folder cannot be written: {}",
     "endangered": "a move to this node would throw off {}, an Elastic IP of its own",
     "passed_over": "the control plane had report {} of this node, ahead of the agent's own; it"
@@ -83,7 +84,7 @@ def _of_resources(
 def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
     for name, lacks in answer.get("lacks_place", {}).items():
         yield f"the address of {name} cannot come here: this instance {lacks}, says EC2"
-    yield from wrong_with(answer, "endangered", "metadata", "keeping")
+    yield from wrong_with(answer, "endangered", "metadata", "credentials", "keeping")
     failing = set(answer["failing_checks"]) - set(report["health"]["failing"])
     for name in sorted(failing):
         yield f"failing check: {name}"

@@ -82,6 +82,7 @@ class Exporter:
             "dynamodb": board.reading,
             "pacemaker": board.looking,
             "metadata": board.asking_metadata,
+            "credentials": board.refreshing_credentials,
         }
         about = {"instance_id": s.instance_id, "version": __version__}
         ahead = time.time() - epoch if self._clock.is_heard else None

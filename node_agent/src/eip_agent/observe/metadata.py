@@ -52,89 +52,15 @@ class Interface:
     interface_id: str = ""
 
 
-class MetadataService:
-    """Asks the metadata service at one endpoint; for one thread at a time."""
+class _Session:
+    """One connection to IMDS and its session token. Use it from one thread at a time."""
 
     def __init__(self, endpoint: str) -> None:
-        self._channel = Channel(endpoint, connect_seconds=1.0, read_seconds=1.0)
+        self.channel = Channel(endpoint, connect_seconds=1.0, read_seconds=1.0)
         self._token = ""
 
-    @property
-    def server_date(self) -> str:
-        """The date of the last answer, empty where there was none."""
-        return self._channel.server_date
-
-    def identity(self) -> Identity:
-        """Who this instance is."""
-        try:
-            document = read_object(self._get("dynamic/instance-identity/document"))
-            region = _word(document, "region")
-            identity = Identity(
-                instance_id=_word(document, "instanceId"),
-                region=region,
-                availability_zone=_word(document, "availabilityZone"),
-                account=_word(document, "accountId"),
-                partition=self._get("meta-data/services/partition"),
-                domain=self._get("meta-data/services/domain", missing="").strip()
-                or domain_of(region),
-            )
-        except ValueError as error:
-            raise ExchangeError("http", "the identity document cannot be read") from error
-        if not INSTANCE_ID.match(identity.instance_id):
-            raise ExchangeError("http", f"{identity.instance_id!a} is not an instance id")
-        return identity
-
-    def public_ips(self) -> tuple[str, ...]:
-        """The public addresses bound to this instance's interfaces, sorted."""
-        found: set[str] = set()
-        for mac in self._get(_MACS).split():
-            found.update(self._get(f"{_MACS}{mac.rstrip('/')}/public-ipv4s", missing="").split())
-        return tuple(sorted(ip for ip in found if IPV4.match(ip)))
-
-    def interfaces(self) -> tuple[Interface, ...]:
-        """All network interfaces of this instance."""
-        found = []
-        for mac in self._get(_MACS).split():
-            at = f"{_MACS}{mac.rstrip('/')}"
-            names = self._get(f"{at}/ipv4-associations/", missing="").split()
-            public = {
-                ip: self._get(f"{at}/ipv4-associations/{ip}", missing="").strip()
-                for ip in (name.rstrip("/") for name in names)
-            }
-            private = self._get(f"{at}/local-ipv4s", missing="").split()
-            interface_id = self._get(f"{at}/interface-id", missing="").strip()
-            found.append(Interface(tuple(private), public, interface_id))
-        return tuple(found)
-
-    def tag(self, key: str) -> str | None:
-        """An instance tag's value, empty when it is not set; None when tags are not shown."""
-        keys = self._get(_TAGS, missing="").split()
-        if not keys:
-            return None
-        return self._get(f"{_TAGS}{key}", missing="") if key in keys else ""
-
-    def credentials(self) -> Credentials:
-        """Keys of the instance's role; it is an error that it has none."""
-        role = self._get(_ROLES, missing="").strip()
-        if not role:
-            raise ExchangeError("credentials", "this instance has no IAM role")
-        try:
-            raw = read_object(self._get(_ROLES + role))
-            if raw.get("Code", _SUCCESS) != _SUCCESS:
-                said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
-                raise ExchangeError("credentials", f"role {role!a} gives no keys: {said}")
-            expires = [int(number) for number in re.findall(r"\d+", _word(raw, "Expiration"))[:6]]
-            return Credentials(
-                access_key=_word(raw, "AccessKeyId"),
-                secret_key=_word(raw, "SecretAccessKey"),
-                token=_word(raw, "Token") if raw.get("Token") else None,
-                expires_at=calendar.timegm((*expires, 0, 0, 0)),
-            )
-        except (ValueError, TypeError, OverflowError) as error:
-            raise ExchangeError("credentials", f"role {role!a} has no usable keys") from error
-
-    def _get(self, path: str, *, missing: str | None = None) -> str:
-        """One answer as text; `missing` stands in for "not found" where that is an answer."""
+    def get(self, path: str, *, missing: str | None = None) -> str:
+        """Return the text at `path`. If `missing` is given, return it instead of a 404 error."""
         if not self._token:
             self._renew_token()
         status, body = self._read(path)
@@ -149,14 +75,105 @@ class MetadataService:
 
     def _read(self, path: str) -> tuple[int, bytes]:
         headers = {"X-aws-ec2-metadata-token": self._token}
-        return self._channel.request("GET", f"/latest/{path}", None, headers)
+        return self.channel.request("GET", f"/latest/{path}", None, headers)
 
     def _renew_token(self) -> None:
         headers = {"X-aws-ec2-metadata-token-ttl-seconds": str(_TOKEN_SECONDS)}
-        status, body = self._channel.request("PUT", "/latest/api/token", None, headers)
+        status, body = self.channel.request("PUT", "/latest/api/token", None, headers)
         if status != _OK:
             raise ExchangeError("http", f"the metadata service gives no token ({status})")
-        self._token = body.decode("ascii", "replace")
+        token = body.decode("ascii", "replace").strip()
+        # A token that cannot be sent in a header never gets the 401 that would replace it.
+        if not _WORD.match(token):
+            raise ExchangeError("http", "the metadata service returned an invalid token")
+        self._token = token
+
+
+class MetadataService:
+    """Reads from IMDS at one endpoint.
+
+    `credentials` has its own connection, so one thread may call it while another thread calls
+    the other methods. Break-glass depends on reading addresses while the role is broken.
+    """
+
+    def __init__(self, endpoint: str) -> None:
+        self._session, self._credential_session = _Session(endpoint), _Session(endpoint)
+
+    @property
+    def server_date(self) -> str:
+        """The date of the last answer, empty where there was none."""
+        return self._session.channel.server_date
+
+    def identity(self) -> Identity:
+        """Who this instance is."""
+        try:
+            document = read_object(self._session.get("dynamic/instance-identity/document"))
+            region = _word(document, "region")
+            identity = Identity(
+                instance_id=_word(document, "instanceId"),
+                region=region,
+                availability_zone=_word(document, "availabilityZone"),
+                account=_word(document, "accountId"),
+                partition=self._session.get("meta-data/services/partition"),
+                domain=self._session.get("meta-data/services/domain", missing="").strip()
+                or domain_of(region),
+            )
+        except ValueError as error:
+            raise ExchangeError("http", "the identity document cannot be read") from error
+        if not INSTANCE_ID.match(identity.instance_id):
+            raise ExchangeError("http", f"{identity.instance_id!a} is not an instance id")
+        return identity
+
+    def public_ips(self) -> tuple[str, ...]:
+        """The public addresses bound to this instance's interfaces, sorted."""
+        found: set[str] = set()
+        for mac in self._session.get(_MACS).split():
+            found.update(
+                self._session.get(f"{_MACS}{mac.rstrip('/')}/public-ipv4s", missing="").split()
+            )
+        return tuple(sorted(ip for ip in found if IPV4.match(ip)))
+
+    def interfaces(self) -> tuple[Interface, ...]:
+        """All network interfaces of this instance."""
+        found = []
+        for mac in self._session.get(_MACS).split():
+            at = f"{_MACS}{mac.rstrip('/')}"
+            names = self._session.get(f"{at}/ipv4-associations/", missing="").split()
+            public = {
+                ip: self._session.get(f"{at}/ipv4-associations/{ip}", missing="").strip()
+                for ip in (name.rstrip("/") for name in names)
+            }
+            private = self._session.get(f"{at}/local-ipv4s", missing="").split()
+            interface_id = self._session.get(f"{at}/interface-id", missing="").strip()
+            found.append(Interface(tuple(private), public, interface_id))
+        return tuple(found)
+
+    def tag(self, key: str) -> str | None:
+        """An instance tag's value, empty when it is not set; None when tags are not shown."""
+        keys = self._session.get(_TAGS, missing="").split()
+        if not keys:
+            return None
+        return self._session.get(f"{_TAGS}{key}", missing="") if key in keys else ""
+
+    def credentials(self) -> Credentials:
+        """Keys of the instance's role; it is an error that it has none."""
+        role = self._credential_session.get(_ROLES, missing="").strip()
+        if not role:
+            raise ExchangeError("credentials", "this instance has no IAM role")
+        try:
+            raw = read_object(self._credential_session.get(_ROLES + role))
+            if raw.get("Code", _SUCCESS) != _SUCCESS:
+                said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
+                raise ExchangeError("credentials", f"role {role!a} gives no keys: {said}")
+            expires = [int(number) for number in re.findall(r"\d+", _word(raw, "Expiration"))[:6]]
+            return Credentials(
+                access_key=_word(raw, "AccessKeyId"),
+                secret_key=_word(raw, "SecretAccessKey"),
+                token=_word(raw, "Token") if raw.get("Token") else None,
+                expires_at=calendar.timegm((*expires, 0, 0, 0)),
+            )
+        except (ValueError, TypeError, OverflowError) as error:
+            raise ExchangeError("credentials", f"role {role!a} has no usable keys") from error
 
 
 def _word(document: Mapping[str, Any], key: str) -> str:
@@ -174,8 +191,8 @@ def _word(document: Mapping[str, Any], key: str) -> str:
 class Keyring:
     """The credentials in force; reading them never waits for the metadata service.
 
-    `refresh` is called now and then by the thread that speaks to the metadata service, and renews
-    keys well before they expire, so that no report has to wait for it.
+    A dedicated thread calls `refresh`, which renews the credentials well before they expire, so
+    that no report has to wait for IMDS.
     """
 
     _AHEAD_SECONDS = 900

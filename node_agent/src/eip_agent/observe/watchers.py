@@ -234,12 +234,24 @@ class Watchers:
         calm = not ordered and self._board.cadence_seconds >= self._settings.calm_seconds
         return self._settings.status_seconds if calm else self._settings.alert_seconds
 
-    def ask_metadata(self) -> float:
-        """Renews credentials and reads the public addresses of this instance."""
-        ips, asked = None, time.monotonic()
+    def refresh_credentials(self) -> float:
+        """Renew the role's credentials if they are missing or expire soon.
+
+        This step has its own thread: a credentials endpoint that fails or hangs must not delay
+        `ask_metadata`, which is the only evidence that a node has while it cannot call AWS.
+        """
         try:
             self._keyring.refresh()
-            asked = time.monotonic()
+        except ExchangeError as error:
+            self._board.refreshing_credentials.failed(error.kind, str(error))
+            return self._settings.alert_seconds
+        self._board.refreshing_credentials.succeeded()
+        return self._settings.calm_seconds
+
+    def ask_metadata(self) -> float:
+        """Read the public addresses of this instance from IMDS."""
+        ips, asked = None, time.monotonic()
+        try:
             ips = self._metadata.public_ips()
         except ExchangeError as error:
             self._board.asking_metadata.failed(error.kind, str(error))

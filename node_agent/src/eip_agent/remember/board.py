@@ -33,6 +33,7 @@ class Board:
         self.reading = Outcome("Reading the state", say)
         self.looking = Outcome("Asking Pacemaker", say)
         self.asking_metadata = Outcome("Asking the metadata service", say)
+        self.refreshing_credentials = Outcome("Refreshing credentials", say)
         self.keeping = Outcome("Writing to the state folder", say)
         self.observer_wake = threading.Event()
         self.status_wake = threading.Event()
