@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, fields
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -45,3 +45,12 @@ class Codec(Generic[T]):
             if key.always or key.name in raw
         }
         return self._of(**found, **given)
+
+
+def read_positional(record_type: type[T], values: Sequence[Any]) -> T:
+    """Build a dataclass or named tuple from a list of its fields in declaration order.
+
+    New fields are only ever appended, so extra values come from a newer version and are ignored.
+    """
+    known = len(record_type.__match_args__)  # type: ignore[attr-defined] # both kinds have it
+    return record_type(*values[:known])

@@ -91,7 +91,7 @@ class DynamoDbFleet(DynamoDbMemory):
 
 def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """As the store's `append_history` wrote it."""
-    _, at_ms, version, resource, term, kind = item["sk"].split("#")
+    _, at_ms, version, resource, term, kind, *_newer = item["sk"].split("#")
     said = item["sentence"], item["evidence"]
     return HistoryEntry(cluster_id, int(version), resource, int(term), int(at_ms), kind, *said)
 

@@ -5,16 +5,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import Any
 
 from eip_contract import state_item as key
 
+from eip_arbiter.aws.check_item import read_findings, write_findings
 from eip_arbiter.aws.state_table import StateTable, answered
-from eip_arbiter.looks import Ec2Word, Episode, Outside, Seen
-from eip_arbiter.problem import Problem
+from eip_arbiter.looks import Outside, Seen
 
 SILENCE = "silence "
 IDS_PER_ITEM = 4_000
@@ -49,8 +47,7 @@ class DynamoDbMemory(StateTable):
 
     def keep_seen(self, cluster_id: str, seen: Seen) -> None:
         """One UpdateItem; made while there is a problem, and when one is forgotten."""
-        found = {name: value for name, value in asdict(seen).items() if name != "silences"}
-        self._set(cluster_id, {key.FOUND: json.dumps(found, separators=(",", ":"))})
+        self._set(cluster_id, {key.FOUND: write_findings(seen)})
 
     def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """One UpdateItem; by the keys of problems, and 0 ends a silence."""
@@ -105,16 +102,8 @@ class DynamoDbMemory(StateTable):
 
 def to_seen(item: Mapping[str, Any]) -> Seen:
     """What a look found, from its plain item; nothing from an empty one."""
-    found = json.loads(item.get(key.FOUND, "{}"))
-    return Seen(
-        ec2={resource: Ec2Word(**word) for resource, word in found.get("ec2", {}).items()},
-        tags=tuple(found.get("tags", ())),
-        episodes={
-            name: Episode(**{**episode, "problem": Problem(**episode["problem"])})
-            for name, episode in found.get("episodes", {}).items()
-        },
-        silences={n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)},
-    )
+    silences = {n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)}
+    return read_findings(item.get(key.FOUND, "{}"), silences)
 
 
 def _word(item: dict[str, Any], target: str) -> Outside | None:

@@ -14,7 +14,7 @@ from eip_contract.answer import Answer
 from eip_contract.report import OrderProgress, ResourceState
 from eip_contract.vote import Ballot, Vote
 
-from eip_arbiter.aws.codec import Codec, Key
+from eip_arbiter.aws.codec import Codec, Key, read_positional
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
@@ -45,7 +45,7 @@ def _from_progress(order: OrderProgress) -> list[str]:
 def _by_instance(name: str, of: type[Answer | Taken | Vote]) -> Key:
     return Key(
         name,
-        lambda raw: {instance: of(*fields) for instance, fields in raw.items()},
+        lambda raw: {instance: read_positional(of, fields) for instance, fields in raw.items()},
         lambda values: {instance: list(value) for instance, value in values.items()},
     )
 
@@ -80,8 +80,8 @@ _REPORT = Codec(
     public_ips="ips",
     left="lf",
     followed="fo",
-    ballot=Key(key.BALLOT, lambda raw: Ballot(*raw)),
-    order=Key("o", lambda raw: OrderProgress(*raw), _from_progress),
+    ballot=Key(key.BALLOT, lambda raw: read_positional(Ballot, raw)),
+    order=Key("o", lambda raw: read_positional(OrderProgress, raw), _from_progress),
 )
 _ORDER = Codec(
     Order,
@@ -170,7 +170,10 @@ def _to_node(instance: str, item: Mapping[str, Any]) -> Node:
 
 def _to_report(raw: Mapping[str, Any]) -> LastReport:
     chances = raw.get(CHANCES, {})
-    resources = {r: ResourceState(*pair, *chances.get(r, ())) for r, pair in raw[STATES].items()}
+    resources = {
+        name: read_positional(ResourceState, [state, for_ms, *chances.get(name, ())])
+        for name, (state, for_ms, *_newer) in raw[STATES].items()
+    }
     return _REPORT.read(raw, resources=resources)
 
 
