@@ -259,6 +259,8 @@ def test_a_route_that_is_gone_is_not_made_where_the_time_is_over(
     gone, *others = settle(routing, overlaid)
     ec2.delete_route(RouteTableId=gone, DestinationCidrBlock=f"{VIP}/32")
     had_time = iter([True])  # for the first call of each table, and not for another one
-    monkeypatch.setattr("eip_arbiter.aws.ec2_routes._has_time", lambda _: next(had_time, False))
+    monkeypatch.setattr(
+        "eip_arbiter.aws.ec2_routes.Ec2Routes._has_time", lambda *_: next(had_time, False)
+    )
     fail_over(routing, overlaid)
     assert overlaid.world.leads_to("eip") == {gone: "", **dict.fromkeys(others, "n2")}

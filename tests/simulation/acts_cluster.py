@@ -321,7 +321,7 @@ def reboot(scene: Scene) -> End | None:
         return None
     scene.world.watch.rebooted(node)
     if not agent_outlives_pacemaker() and node.agent:
-        node.agent.end(cleanly=True)
+        node.agent.kill()
     scene.cluster.pacemaker.stop(node.peer)
     loop = scene.world.loop
     loop.at(4.0, lambda: node.cut_power() if node.powered else None)

@@ -17,6 +17,9 @@ EPOCH_SECONDS = 1_795_352_400.0
 BOOT_SECONDS = 1_000.0
 """What a machine's monotonic clock shows when virtual time begins."""
 
+OVERSHOOT_SECONDS = 1e-6
+"""A wait times out slightly late, as a real one does, so that rounding never ends it early."""
+
 Callback = Callable[[], Any]
 
 
@@ -134,7 +137,7 @@ class Loop:
 
 
 class _Current:
-    """The loop of the run in progress: the stand-ins in shipped modules find it here."""
+    """The loop of the run in progress: the fakes below find it here."""
 
     loop = Loop()
 
@@ -161,7 +164,7 @@ def _wait(waiters: list[_Waiter], timeout: float | None) -> None:
     timer = None
     process = waiter.task.process  # type: ignore[attr-defined]
     if timeout is not None:
-        timer = loop.at(max(0.0, timeout), waiter.wake, process)
+        timer = loop.at(max(0.0, timeout) + OVERSHOOT_SECONDS, waiter.wake, process)
     loop.pause()
     if timer is not None:
         timer.cancel()
@@ -170,7 +173,7 @@ def _wait(waiters: list[_Waiter], timeout: float | None) -> None:
 class Condition:
     """Stands in for `threading.Condition`: tasks take turns, so the lock is nothing."""
 
-    def __init__(self, _lock: object = None) -> None:
+    def __init__(self) -> None:
         self._waiters: list[_Waiter] = []
 
     def __enter__(self) -> None:
@@ -226,27 +229,6 @@ class Event:
         if not self._set:
             self._bell.wait(timeout)
         return self._set
-
-
-class _Thread:
-    """Stands in for `threading.Thread` as a base class; `start` runs it as a task."""
-
-    def __init__(self, *_: object, **__: object) -> None:
-        pass
-
-    def start(self) -> None:
-        """Starts the task in the process that calls."""
-        loop = CURRENT.loop
-        loop.spawn(self.run, loop.process)
-
-    def run(self) -> None:
-        """The task."""
-
-
-threading = types.SimpleNamespace(
-    Condition=Condition, Event=Event, RLock=object, Lock=object, Thread=_Thread
-)
-"""Stands in for the module `threading`."""
 
 
 class Pool:

@@ -49,7 +49,6 @@ class Corosync:
     """All links and memberships of one cluster.
 
     Args:
-        saw_link: called in the name of a node when one of its links changed for it.
         reformed: called with (members, nodes) for each new membership.
     """
 
@@ -60,13 +59,12 @@ class Corosync:
         members: Sequence[Member],
         *,
         token_seconds: float,
-        saw_link: Callable[[Member], None],
         reformed: Callable[[tuple[str, ...], list[Member]], None],
     ) -> None:
         self._loop, self._rng, self._members = loop, rng, members
         self._loss_seconds = 2.2 * token_seconds
         self._link_factor = max(1.0, 0.6 * token_seconds)
-        self._saw_link, self._reformed = saw_link, reformed
+        self._reformed = reformed
         self._late: dict[tuple[str, ...], float] = {}
         self.pairs = {
             frozenset((a.name, b.name)): Pair((a, b)) for a, b in itertools.combinations(members, 2)
@@ -129,7 +127,6 @@ class Corosync:
         if pair.changed_at != changed_at or pair.seen.get(end.name) == pair.works:
             return
         pair.seen[end.name] = pair.works
-        self._saw_link(end)
 
     def reform(self) -> None:
         """Forms memberships of what is connected now; partial connectivity yields cliques."""

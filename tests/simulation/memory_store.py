@@ -10,6 +10,7 @@ import contextlib
 import itertools
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from typing import Any
 
 from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.decision.forgetting import former_with, unheld
@@ -36,7 +37,7 @@ from eip_arbiter.ports import (
     Unregistered,
 )
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, read_plain
+from eip_contract.state_item import ClusterStatus, read_plain, to_attribute
 
 
 class MemoryStore:
@@ -309,4 +310,25 @@ class MemoryStore:
 
 def to_status(snapshot: Snapshot) -> ClusterStatus:
     """What a node reads of a snapshot: the shipped item, by the shipped reader."""
-    return read_plain(from_snapshot(snapshot))
+    return read_item(from_snapshot(snapshot))
+
+
+def read_item(plain: Mapping[str, Any]) -> ClusterStatus:
+    """Return what `read_status` returns for this item, without encoding and decoding it."""
+    return replace(read_plain(plain), item=_EncodedItem(plain))
+
+
+class _EncodedItem(Mapping[str, Any]):
+    """An item in DynamoDB's JSON. It is encoded on access, which only a restarted agent needs."""
+
+    def __init__(self, plain: Mapping[str, Any]) -> None:
+        self._plain = plain
+
+    def __getitem__(self, key: str) -> Any:
+        return to_attribute(self._plain[key])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._plain)
+
+    def __len__(self) -> int:
+        return len(self._plain)

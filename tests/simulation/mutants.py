@@ -26,7 +26,6 @@ from simulation import (
     planted_routes,  # noqa: F401
     planted_rules,  # noqa: F401
     planted_unkind,  # noqa: F401
-    shims,
 )
 from simulation.scenes import SCENES
 from simulation.setup import make_setup
@@ -59,8 +58,7 @@ def play(name: str, seed: int) -> set[str]:
     if name not in SCENES:
         return broken(run(make_setup(seed)).violations)
     try:
-        with shims.installed():
-            SCENES[name](seed)
+        SCENES[name](seed)
     except AssertionError as error:
         return broken([str(error)]) if " s: " in str(error) else {str(error)}
     return set()

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import json
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from eip_agent.remember.sight import Word
-from eip_contract.state_item import ClusterStatus
 from greenlet import getcurrent
 
-from simulation import shims
 from simulation.agent import AgentProcess
 from simulation.clock import EPOCH_SECONDS, Loop, Process
 from simulation.configuration import GROUP
+from simulation.fake_machine import FakeFiles
 from simulation.pacemaker import PacemakerCluster
 from simulation.pacemaker_state import Peer
+from simulation.product import PacemakerView
 from simulation.region import Region
 from simulation.resource_agent import KILLED, ResourceAgent
 
@@ -49,9 +48,7 @@ class Node:
         self.resources = tuple(peer.resources)
         self._tell = tell
         self.incarnation = 0
-        self.last_known: ClusterStatus | None = None
         self.clock_offset = 0.0
-        self.words: dict[str, Word] = {}
         self.powered = False
         self.powered_off_at = self.frozen_at = 0.0
         self.cuts_from_aws = 0
@@ -68,11 +65,10 @@ class Node:
             self.loop, self.resources, self._ask, self.metadata_ips, self._executor
         )
         self.agent: AgentProcess | None = None
-        shims.VIEWS[self.key] = lambda: cluster.shown(peer)
-        shims.QUORUM_MODES[self.key] = cluster.quorum_mode
-        shims.UNPROBED[self.key] = lambda: peer.unprobed
-        shims.PLAIN[self.key] = lambda: cluster.configuration.plain
-        shims.TROUBLES[self.key] = self.trouble
+        self.files = FakeFiles(self.resource_agent.files)
+        self._names = {each.number: name for name, each in cluster.peers.items()}
+        self.pacemaker_view: Callable[[], PacemakerView] = lambda: cluster.shown(peer)
+        """Returns what `crm_mon` shows on this node. A scenario can replace it."""
 
     @property
     def aws_cut(self) -> bool:
@@ -95,8 +91,7 @@ class Node:
 
     def owes(self, resource: str) -> bool:
         """Whether Pacemaker is yet to forget a refused start here."""
-        agent = self.agent
-        return agent is not None and agent.serves and resource in agent.clean_up.resources
+        return self.agent is not None and resource in self.agent.pending_cleanups
 
     def say(self, sentence: str, **fields: Any) -> None:
         """The agent's log."""
@@ -115,9 +110,8 @@ class Node:
     def boot(self) -> None:
         """Power on: the agent and the cluster stack come up, each in its time."""
         self.powered = True
-        self.words = {}
         self._plain_running.clear()
-        self.resource_agent.files.clear()
+        self.files.reboot()
         self.peer.process = Process(f"{self.key} pacemaker", self.clock_offset)
         self.start_agent()
         self.start_stack()
@@ -141,14 +135,17 @@ class Node:
         """Everything here ends where it stands."""
         self.powered, self.powered_off_at = False, self.loop.now
         if self.agent:
-            self.agent.end(cleanly=False)
+            self.agent.kill()
         self.peer.process.kill()
         self.cluster.lose(self.peer, "down")
 
     def restart_agent(self, *, cleanly: bool) -> None:
         """The agent ends, by a restart or a crash, and systemd starts it again."""
+        if self.agent and cleanly:
+            self.agent.terminate(on_exit=self.start_agent)
+            return
         if self.agent:
-            self.agent.end(cleanly=cleanly)
+            self.agent.kill()
         self.start_agent()
 
     def freeze(self) -> None:
@@ -208,11 +205,11 @@ class Node:
         seconds = 0.03 if action == "monitor" else self.rng.uniform(0.1, 1.0)
         self.loop.at(seconds, act, self.peer.process)
 
-    def links(self, node_ids: Mapping[int, str]) -> Mapping[int, bool] | None:
+    def links(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
         """Which nodes Corosync's links reach, None where Corosync does not run."""
         if self.peer.stack not in ("up", "crashed"):
             return None
-        return {i: self.cluster.corosync.sees(self.peer, name) for i, name in node_ids.items()}
+        return {i: self.cluster.corosync.sees(self.peer, self._names[i]) for i in node_ids}
 
     def metadata_ips(self) -> tuple[str, ...]:
         """What the metadata service says is on this instance."""
@@ -228,22 +225,20 @@ class Node:
             for each in configuration.group or [resource]
         )
 
-    def crm_attribute(self, _arguments: list[str]) -> str:
-        """The end of this node's standby."""
+    def crm_attribute(self, _arguments: list[str]) -> tuple[int, str]:
+        """Take this node out of standby mode; return the exit status and output."""
         del self.cluster.configuration.standby[self.name]
         self.cluster.configured()
-        return ""
+        return 0, ""
 
-    def crm_resource(self, arguments: list[str]) -> str:
-        """The five things that an agent asks of Pacemaker."""
+    def crm_resource(self, arguments: list[str]) -> tuple[int, str]:
+        """Run `crm_resource`; return its exit status and output."""
         self.region.watch.record("crm-resource", node=self.key, arguments=",".join(arguments))
-        if self.peer.stack != "up":
-            return "exit status 102: Not connected"
         resource = arguments[arguments.index("--resource") + 1]
         group = self.cluster.configuration.group
         resource = group[0] if resource == GROUP else resource
         if resource not in self.peer.resources:
-            return f"exit status 105: Resource '{resource}' not found"
+            return 105, f"Resource '{resource}' not found"
         node = arguments[arguments.index("--node") + 1]
         if "--cleanup" in arguments:
             for each in group or [resource]:
@@ -256,7 +251,7 @@ class Node:
             seconds = int(arguments[arguments.index("--lifetime") + 1].strip("PTS"))
             constrain = self.cluster.move if "--move" in arguments else self.cluster.ban
             constrain(self.peer, resource, node, seconds)
-        return ""
+        return 0, ""
 
     def _executor(self) -> int:
         """Which life of Pacemaker's executor this is; none while it is dead."""

@@ -8,14 +8,10 @@ and more may stop what lost its quorum. Of two copies it touches neither, as doc
 
 from __future__ import annotations
 
-from eip_agent.remember.sight import PacemakerView
-
 from simulation.pacemaker_state import Cib, Peer, Side
 from simulation.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
 from simulation.pacemaker_view import shown
-
-NOTICED_SECONDS = 0.25
-"""The agent looks so often whether Pacemaker's controller is still there."""
+from simulation.product import PacemakerView
 
 REJOIN_SECONDS = (0.5, 3.0)
 """From the start of Pacemaker's daemons, where Corosync runs, until they are members."""
@@ -60,7 +56,6 @@ class PacemakerCluster(Transitions):
         peer.stack = "crashed"
         peer.leaving = peer.pending = False
         self._loop.at(0.05, self.corosync.reform)
-        self._loop.at(NOTICED_SECONDS, lambda: self._alert(peer))
 
     def disable(self, resource: str) -> None:
         """Nobody is to run a resource."""

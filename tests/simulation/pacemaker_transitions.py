@@ -38,7 +38,6 @@ class Transitions:
         token_seconds: float,
         start_seconds: float,
         run: Run,
-        saw_link: Callable[[Peer], None],
         alert: Callable[[Peer], None],
     ) -> None:
         self._loop, self._rng, self._run, self._alert = loop, rng, run, alert
@@ -52,7 +51,6 @@ class Transitions:
             rng,
             list(self.peers.values()),
             token_seconds=token_seconds,
-            saw_link=saw_link,  # type: ignore[arg-type]
             reformed=self._reformed,  # type: ignore[arg-type]
         )
 

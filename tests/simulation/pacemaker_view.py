@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_agent.observe.pacemaker import UNHEARD
-from eip_agent.remember.sight import PacemakerView
-
 from simulation.configuration import GROUP
 from simulation.pacemaker_state import Peer, state_of
+from simulation.product import UNHEARD, PacemakerView
 
 if TYPE_CHECKING:
     from simulation.pacemaker_transitions import Transitions

@@ -10,7 +10,6 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from eip_agent.settings import Settings
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.policy import Policy
@@ -26,6 +25,7 @@ from simulation.ec2 import ModelEc2
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.memory_store import MemoryStore, to_status
 from simulation.ports import EC2_CLIENT_SECONDS, FUNCTION_SECONDS
+from simulation.product import Settings
 from simulation.region_ports import (
     NotedStore,
     Notices,

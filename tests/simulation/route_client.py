@@ -7,6 +7,7 @@ change while others do not. Errors are botocore's own: shipped code judges them.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Executor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
@@ -16,6 +17,7 @@ from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG, EC2_WATCH_CON
 from eip_arbiter.aws.ec2_routes import Ec2Routes
 from eip_arbiter.ports import Association
 
+from simulation import clock
 from simulation.ports import _Steps
 
 if TYPE_CHECKING:
@@ -178,7 +180,12 @@ class NotedRoutes(Ec2Routes):
 
     def __init__(self, region: Region, tables: RouteTables, changes: Config, looks: Config) -> None:
         clients = (RouteClient(region, tables, config) for config in (changes, looks))
-        super().__init__(*(cast("EC2Client", client) for client in clients))
+        super().__init__(
+            *(cast("EC2Client", client) for client in clients),
+            monotonic=clock.time.monotonic,
+            sleep=clock.time.sleep,
+            new_pool=cast("Callable[[int], Executor]", clock.Pool),
+        )
         self._region = region
         self._steps = _Steps(region)
 

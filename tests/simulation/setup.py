@@ -9,7 +9,6 @@ import random
 from dataclasses import dataclass, replace
 
 import timing_rule
-from eip_agent.settings import Settings
 from eip_arbiter.decision.policy import Policy
 
 from simulation import versions
@@ -32,6 +31,7 @@ from simulation.faults import (
 )
 from simulation.overlay import Overlay, with_overlay
 from simulation.ports import EC2_CLIENT_SECONDS
+from simulation.product import Settings
 from simulation.weather import CLIMATE_LIMITS
 
 FIRST_FAULT_SECONDS = 30.0

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
-from simulation import acts_aimed, shims
+from simulation import acts_aimed
 from simulation.acts import Scene
 from simulation.faults import Fault
 from simulation.stage import Stage
 
 
 @pytest.fixture
-def stage() -> Iterator[Stage]:
-    with shims.installed():
-        yield Stage(1, answer_ms=3_000)
+def stage() -> Stage:
+    return Stage(1, answer_ms=3_000)
 
 
 def lose_power(stage: Stage) -> float:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
-from simulation import shims
 from simulation.acts import cut_pairs
 from simulation.node import Node
 from simulation.stage import Stage
@@ -14,9 +11,8 @@ from simulation.world import SimulatedCluster
 
 
 @pytest.fixture(params=[1, 2, 3])
-def seed(request: pytest.FixtureRequest) -> Iterator[int]:
-    with shims.installed():
-        yield request.param
+def seed(request: pytest.FixtureRequest) -> int:
+    return int(request.param)
 
 
 def only_two(cluster: SimulatedCluster) -> None:

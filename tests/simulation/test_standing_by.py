@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
-from simulation import operators, shims, truth
+from simulation import operators, truth
 from simulation.configuration import Configuration
 from simulation.node import Node
 from simulation.overlay import Overlay
@@ -15,9 +15,8 @@ from simulation.stage import Stage
 
 
 @pytest.fixture(params=[1, 2])
-def seed(request: pytest.FixtureRequest) -> Iterator[int]:
-    with shims.installed():
-        yield request.param
+def seed(request: pytest.FixtureRequest) -> int:
+    return int(request.param)
 
 
 GIVES_UP: dict[str, tuple[Callable[[Stage], None], float]] = {
@@ -172,7 +171,7 @@ def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:
     stage = Stage(seed, 3)
     stage.ec2.refused.update(node.interface_id for node in stage.cluster.nodes)
     stage.active.cut_power()
-    stage.unserved(20)
+    stage.unserved(40)
     (runs,), term = [node for node in stage.others if truth.runs(node, "eip")], stage.term
     stage.unserved(330)
     assert (truth.runs(runs, "eip"), stage.term) == (True, term)

@@ -17,9 +17,6 @@ from functools import partial
 
 import pytest
 from builders import NOW, POLICY, address, instance_id, node, node_report
-from eip_agent.remember.sight import NEVER, OPEN, PacemakerView, Sight
-from eip_agent.report import voter
-from eip_agent.report.voter import Lease
 from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.decision import votes
 from eip_arbiter.decision.snapshot import Node, Snapshot
@@ -29,6 +26,7 @@ from eip_contract.state_item import ClusterStatus, read_plain
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
 
 from simulation.memory_store import MemoryStore
+from simulation.product import NEVER, OPEN, Lease, PacemakerView, Sight, voter
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
 KINDS = ("ring", "power", "hung", "restart", "sends", "hears", "failed", "mend")

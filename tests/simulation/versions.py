@@ -10,6 +10,8 @@ from eip_arbiter.decision.snapshot import Snapshot
 from eip_contract import state_item as key
 from eip_contract.report import NodeReport, parse_report
 
+from simulation.memory_store import read_item
+
 STACK, AGENTS = "stack", "agents"
 ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}
 
@@ -26,7 +28,7 @@ def from_newer_agents(report: NodeReport) -> NodeReport:
 
 def from_newer_stack(snapshot: Snapshot) -> key.ClusterStatus:
     """What a node reads of the state that a newer stack wrote."""
-    return key.read_plain(newer_item(from_snapshot(snapshot)))
+    return read_item(newer_item(from_snapshot(snapshot)))
 
 
 def newer_item(item: Mapping[str, Any]) -> dict[str, Any]:

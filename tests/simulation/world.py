@@ -14,7 +14,7 @@ from eip_arbiter.decision.snapshot import Address
 from eip_arbiter.decision.snapshot import Node as NodeFacts
 from eip_arbiter.operate import operations
 
-from simulation import clock, operators, shims, truth
+from simulation import clock, operators, truth
 from simulation.acts import Scene
 from simulation.clock import EPOCH_SECONDS, Loop
 from simulation.configuration import Configuration
@@ -68,7 +68,6 @@ class SimulatedCluster:
             token_seconds=setup.token_seconds,
             start_seconds=setup.start_seconds,
             run=lambda peer, *rest: self._at(peer).run_resource_agent(*rest),
-            saw_link=lambda peer: self._links_changed(self._at(peer)),
             alert=lambda peer: self._alert(self._at(peer)),
         )
         for peer in self.pacemaker.peers.values():
@@ -139,15 +138,9 @@ class SimulatedCluster:
         return self.nodes[peer.number - 1]
 
     @staticmethod
-    def _links_changed(node: Node) -> None:
-        if node.agent:
-            node.agent.links_changed()
-
-    @staticmethod
     def _alert(node: Node) -> None:
         if node.agent:
             node.agent.push()
-            node.agent.links_changed()
 
 
 class Strangers(SimulatedCluster):
@@ -455,5 +448,4 @@ class World:
 
 def run(setup: Setup, *, keep_timeline: bool = False) -> Result:
     """Runs a setup once; the same setup always gives the same result."""
-    with shims.installed():
-        return World(setup, keep_timeline=keep_timeline).run()
+    return World(setup, keep_timeline=keep_timeline).run()

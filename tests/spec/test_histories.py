@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from needs import needed
-from simulation import mutants, shims
+from simulation import mutants
 from simulation.setup import make_setup
 from simulation.world import World
 
@@ -33,9 +33,8 @@ def _tools() -> None:
 
 def simulated(seed: int) -> list[Raw]:
     """The history of a run of the unkind simulation, as DynamoDB has it."""
-    with shims.installed():
-        world = World(make_setup(seed))
-        world.run()
+    world = World(make_setup(seed))
+    world.run()
     entries = sorted(world.region.store.history.values(), key=lambda entry: entry.at_ms)
     return [{name: getattr(entry, name) for name in entry.__slots__} for entry in entries]
 

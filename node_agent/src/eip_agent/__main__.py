@@ -24,6 +24,7 @@ from eip_agent.answer.client import NoAnswerError
 from eip_agent.calls.aws import Credentials
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.outcome import Outcome
+from eip_agent.environment import build_environment
 from eip_agent.observe.metadata import Identity, MetadataService
 from eip_agent.settings import DEFAULT_PATH, Settings, SettingsError, load_settings
 
@@ -188,7 +189,8 @@ def run(settings: Settings) -> int:
     metadata = MetadataService(settings.metadata_endpoint)
     identity = watchdog.during(lambda: _identity(metadata))
     fixed = _environment_credentials()
-    agent = watchdog.during(lambda: Agent(settings, identity, metadata, fixed, say))
+    environment = watchdog.during(lambda: build_environment(settings, metadata, fixed, say))
+    agent = watchdog.during(lambda: Agent(settings, identity, environment, say))
     agent.start(watchdog.during)
     _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
     say(

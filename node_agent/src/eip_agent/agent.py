@@ -6,8 +6,6 @@ import contextlib
 import dataclasses
 import os
 import shlex
-import threading
-import time
 from functools import partial
 from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
@@ -15,20 +13,18 @@ from typing import TYPE_CHECKING, Callable
 from eip_contract.envelope import source_for
 
 from eip_agent.answer.operations import Operations
-from eip_agent.answer.server import LocalServer
-from eip_agent.calls.aws import Clock, Credentials
+from eip_agent.calls.aws import Clock
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.commands import attempt
-from eip_agent.calls.exchange import Exchange
+from eip_agent.calls.commands import Run, Say
+from eip_agent.environment import Environment
 from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.losses import Losses
 from eip_agent.followup.orders import Orders
-from eip_agent.observe.corosync import CommandLinks, LibraryLinks
 from eip_agent.observe.health import Health
-from eip_agent.observe.metadata import Identity, Keyring, MetadataService
+from eip_agent.observe.metadata import Identity, InstanceMetadata, Keyring
 from eip_agent.observe.outlook import Outlook
 from eip_agent.observe.probes import has_left
-from eip_agent.observe.quorum import configured_nodes
+from eip_agent.observe.sources import ArbiterClient, Sources
 from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.last_known import Keeper
@@ -39,6 +35,8 @@ from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 
 if TYPE_CHECKING:
+    from threading import Event
+
     from eip_contract.report import NodeReport
 
     from eip_agent.metrics.exporter import Exporter
@@ -53,41 +51,40 @@ class Agent:
     """One node's agent, from its first look at the cluster to its last report."""
 
     def __init__(
-        self,
-        settings: Settings,
-        identity: Identity,
-        metadata: MetadataService,
-        fixed: Credentials | None,
-        say: Callable[..., None],
+        self, settings: Settings, identity: Identity, environment: Environment, say: Say
     ) -> None:
         self._settings = settings = _located(settings, identity)
+        self._environment, self._say = environment, say
+        self._system = system = environment.system
+        files, metadata = environment.files, environment.metadata
         run_dir = os.path.dirname(settings.socket)
-        _make(run_dir, settings.state_dir)
-        self._clock, self._say = Clock(), say
-        keyring = Keyring(metadata, fixed, self._clock)
+        files.make_directory(run_dir)
+        files.make_directory(settings.state_dir)
+
+        self._clock = Clock(system)
+        keyring = Keyring(metadata, environment.credentials, self._clock)
         try:
             keyring.refresh()
         except ExchangeError as error:
             say("There are no credentials yet", priority=LOG_WARNING, reason=error)
-        words = Words(run_dir)
-        self._exchange = exchange = Exchange(settings, keyring, self._clock)
-        incarnation = _epoch_seconds(self._clock, metadata, exchange)
-        self._board = Board(settings.node_name, identity.instance_id, words, say)
-        self._keeper = Keeper(self._board, settings, self._clock.now_ms)
-        second = Publisher(self._call_function, self._board.calling)
-        ways = self._board.publishing, second if settings.function_url else None
-        self._publisher = Publisher(partial(exchange.put_report, _source(identity)), *ways)
-        ask_pacemaker = partial(attempt, shlex.split(settings.crm_resource))
-        self._clean_up = CleanUp(words, settings.resources, ask_pacemaker, say, time.monotonic())
-        self._losses = Losses(ask_pacemaker, say)
-        self._orders = Orders(ask_pacemaker, partial(attempt, ["crm_attribute"]), say)
-        set_attribute = partial(attempt, shlex.split(settings.attrd_updater))
-        cibadmin = partial(attempt, shlex.split(settings.cibadmin))
-        self._introduction = Introduction(settings, set_attribute, cibadmin, say)
-        self._health, self._away = Health(settings, say), Away(self._board, settings, say)
-        self._outlook = Outlook(self._board, settings, say)
+        self._arbiter = arbiter = environment.connect(settings, keyring, self._clock)
+        incarnation = _epoch_seconds(self._clock, metadata, arbiter)
+
+        words = Words(run_dir, files)
+        self._board = board = Board(settings.node_name, identity.instance_id, words, say, system)
+        self._keeper = Keeper(board, settings, self._clock.now_ms, files)
+
+        crm_resource = self._tool(settings.crm_resource)
+        self._clean_up = CleanUp(words, settings.resources, crm_resource, say, system.monotonic())
+        self._losses = Losses(crm_resource, say)
+        self._orders = Orders(crm_resource, self._tool("crm_attribute"), say)
+        self._introduction = Introduction(
+            settings, self._tool(settings.attrd_updater), self._tool(settings.cibadmin), say
+        )
+
+        self._publisher = self._build_publisher(identity)
         self._reporter = Reporter(
-            self._board,
+            board,
             settings,
             identity=identity,
             incarnation=incarnation,
@@ -95,10 +92,22 @@ class Agent:
             orders=self._orders,
             say=say,
         )
-        sources = (exchange, metadata, keyring, _links(settings, say))
-        self._watchers = Watchers(self._board, settings, sources, say, exchange.drop_ipv4)
+        self._away = Away(board, settings, say)
+
+        sources = Sources(
+            arbiter=arbiter,
+            metadata=metadata,
+            keyring=keyring,
+            crm_mon=environment.crm_mon,
+            controller=environment.controller,
+            links=environment.links,
+        )
+        self._watchers = Watchers(board, settings, sources, say)
+        self._health = Health(settings, say, system)
+        self._outlook = Outlook(board, settings, environment.copy_cib, say)
+
         operations = Operations(
-            self._board,
+            board,
             settings,
             reporter=self._reporter,
             publisher=self._publisher,
@@ -106,8 +115,19 @@ class Agent:
             health=self._health,
             say=say,
         )
-        self._server = LocalServer(settings.socket, operations.handle, say)
-        self._exporter = _exporter(self._board, settings, self._clock, say)
+        self._server = environment.listen(operations.handle)
+        self._exporter = _exporter(board, settings, self._clock, say)
+
+    def _tool(self, command: str) -> Run:
+        return partial(self._system.attempt, shlex.split(command))
+
+    def _build_publisher(self, identity: Identity) -> Publisher:
+        """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
+        via_url = None
+        if self._settings.function_url:
+            via_url = Publisher(self._call_function, self._board.calling, system=self._system)
+        put = partial(self._arbiter.put_report, _source(identity))
+        return Publisher(put, self._board.publishing, via_url, self._system)
 
     def start(self, during: Callable[[Callable[[], object]], object]) -> None:
         """Looks once, so that the first report is a true one, then starts all threads.
@@ -131,7 +151,7 @@ class Agent:
         self._server.start()
         if self._exporter:
             self._exporter.start()
-        never = threading.Event()
+        never = self._system.new_event()
         for step, wake in (
             (watchers.observe, board.observer_wake),
             (watchers.watch_links, never),
@@ -144,7 +164,7 @@ class Agent:
             (self._keeper.step, never),
             *([(self._away.step, never)] if self._settings.away_command else []),
         ):
-            threading.Thread(target=_repeat, args=(step, wake), daemon=True).start()
+            self._system.start_thread(partial(_repeat, step, wake))
 
     @property
     def node_name(self) -> str:
@@ -161,23 +181,23 @@ class Agent:
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""
-        self._reporter.shut_down(left=has_left(self._settings, self._board.glance()))
+        self._reporter.shut_down(left=has_left(self._settings, self._board.glance(), self._system))
         if self._exporter:
             self._exporter.stop()
 
     def _call_function(self, report: NodeReport) -> None:
-        began = time.monotonic()
-        status = self._exchange.call_function(report)
+        began = self._system.monotonic()
+        status = self._arbiter.call_function(report)
         if status is not None:
             self._watchers.state.take_answer(status, began)
 
     def _start_voting(self) -> None:
         """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
-        if self._board.glance().ballot is None and configured_nodes():
+        if self._board.glance().ballot is None and self._environment.quorum_device_nodes():
             from eip_agent.report.voter import Voter  # noqa: PLC0415
 
             voter = Voter(self._board, self._settings, self._reporter, self._say)
-            threading.Thread(target=voter.run, daemon=True).start()
+            self._system.start_thread(voter.run)
 
     def _follow_up(self) -> float:
         self._start_voting()
@@ -197,12 +217,6 @@ class Agent:
         return _CALM_FOLLOW_UP_SECONDS if is_calm else _FOLLOW_UP_SECONDS
 
 
-def _make(*folders: str) -> None:
-    for folder in folders:
-        with contextlib.suppress(OSError):  # what cannot be written there is said later
-            os.makedirs(folder, exist_ok=True)
-
-
 def _source(who: Identity) -> str:
     return source_for(who.partition, who.region, who.account, who.instance_id)
 
@@ -213,12 +227,12 @@ def _located(settings: Settings, identity: Identity) -> Settings:
     return dataclasses.replace(settings, region=region, domain=domain)
 
 
-def _epoch_seconds(clock: Clock, metadata: MetadataService, exchange: Exchange) -> int:
+def _epoch_seconds(clock: Clock, metadata: InstanceMetadata, arbiter: ArbiterClient) -> int:
     """Now, by the metadata service's clock, else by AWS's; this machine's own may be days off."""
     clock.heard(metadata.server_date)
     if not clock.is_heard:
         with contextlib.suppress(ExchangeError):
-            exchange.get_status(consistent=False)
+            arbiter.get_status(consistent=False)
     return clock.now_ms() // 1000
 
 
@@ -233,16 +247,7 @@ def _exporter(
     return Exporter(board, settings, clock, say)
 
 
-def _repeat(step: Callable[[], float], wake: threading.Event) -> None:
+def _repeat(step: Callable[[], float], wake: Event) -> None:
     while True:
         if wake.wait(step()):
             wake.clear()
-
-
-def _links(settings: Settings, say: Callable[..., None]) -> CommandLinks | LibraryLinks:
-    if not settings.corosync_cfgtool:
-        try:
-            return LibraryLinks()
-        except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
-            say("Corosync's library does not tell: corosync-cfgtool is asked instead")
-    return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))

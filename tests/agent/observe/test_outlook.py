@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -10,9 +11,10 @@ from typing import Any
 import pytest
 from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
+from agent.observe.fakes import FakeCommands
 from eip_agent.calls.commands import Ended, NoAnswerError
 from eip_agent.observe.cib import TOO_LARGE, Cib
-from eip_agent.observe.outlook import Outlook
+from eip_agent.observe.outlook import Outlook, copy_cib
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
 from eip_agent.report.contents import CHANCE_SECONDS, with_chance
@@ -30,7 +32,6 @@ class Asked:
         self.at: list[float] = []
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.observe.outlook.answers", self._ask)
-        monkeypatch.setattr("eip_agent.observe.outlook.ended", self._show)
         monkeypatch.setattr("eip_agent.observe.cib.ask", self._query)
         self.quorum, self.looked_at_quorum = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
@@ -38,11 +39,13 @@ class Asked:
         words: Any = SimpleNamespace(load=lambda _now: {})
         self.said: list[str] = []
         say: Any = lambda text, **_: self.said.append(text)  # noqa: E731
-        self.board = Board("n1", "i-1", words, say)
-        self.outlook = Outlook(self.board, Settings(socket=str(folder / "agent.sock")), say)
+        self.board = Board("n1", "i-1", words, say, FakeCommands(self._show))
+        self.outlook = Outlook(
+            self.board, Settings(socket=str(folder / "agent.sock")), copy_cib, say
+        )
         self.shows("calm")
 
-    def _show(self, command: list[str], _seconds: float) -> Ended:
+    def _show(self, command: Sequence[str]) -> Ended:
         if "--no-children" in command:
             return Ended("cibadmin", 0, f'<cib epoch="3" num_updates="{self.updates}"/>')
         self.looked_at_quorum += 1

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import ME, PEER, status, with_view
+from agent.observe.fakes import FakeCommands, fake_sources
 from eip_agent.calls.commands import Ended
 from eip_agent.conclude.verdicts import is_seen_now
 from eip_agent.conclude.view import resource_state
@@ -38,16 +39,17 @@ class Node:
         self.links: dict[int, bool] | Exception | None = {2: True}
         self.quorum, self.asked_quorum = "two_node", 0
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
-        for module in ("looking", "quorum"):
-            monkeypatch.setattr(f"eip_agent.observe.{module}.ended", lambda *_: Ended("x", 0, ""))
-        monkeypatch.setattr("eip_agent.observe.looking.parse_crm_mon", lambda *_: self.shows)
         monkeypatch.setattr("eip_agent.observe.quorum.parse_quorum_mode", self._quorum_mode)
         words: Any = SimpleNamespace(
             load=lambda _: {}, save=lambda _: None, drop_note=lambda *_: False
         )
-        self.board = Board("n1", ME, words, quiet)
+        self.board = Board("n1", ME, words, quiet, FakeCommands(lambda _: Ended("x", 0, "")))
         self.table: Any = SimpleNamespace(get_status=None)
-        sources: Any = (self.table, None, None, SimpleNamespace(read=self._read))
+        sources = fake_sources(
+            arbiter=self.table,
+            crm_mon=SimpleNamespace(look=lambda _: (self.shows, "")),
+            links=SimpleNamespace(read=self._read),
+        )
         self.watchers = Watchers(self.board, Settings(), sources, quiet)
 
     def look(self, shows: PacemakerView, after: float = 0.0) -> Sight:

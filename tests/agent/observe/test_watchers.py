@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import PEER, status, with_view
+from agent.observe.fakes import FakeCommands, fake_sources
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.commands import Ended
 from eip_agent.conclude.unheard import ABSENCE_SECONDS
@@ -26,17 +27,13 @@ def quiet(*_: Any, **__: Any) -> None:
     """Takes the place of the journal."""
 
 
-def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     views = [with_view(), with_view(members=("n1",)), with_view(members=("n1",))]
-    for module in ("looking", "quorum"):
-        monkeypatch.setattr(f"eip_agent.observe.{module}.ended", lambda *_: Ended("x", 0, ""))
-    monkeypatch.setattr("eip_agent.observe.looking.parse_crm_mon", lambda *_: views.pop(0))
+    sources = fake_sources(crm_mon=SimpleNamespace(look=lambda _: (views.pop(0), "")))
     stopped = {"eip": Word("stopped", 0.0)}
     words: Any = SimpleNamespace(load=lambda _now: stopped, drop_note=lambda *_: False)
-    board = Board("n1", "i-1", words, quiet)
-    watchers = Watchers(board, Settings(), (None, None, None, None), quiet)  # type: ignore[arg-type]
+    board = Board("n1", "i-1", words, quiet, FakeCommands(lambda _: Ended("x", 0, "")))
+    watchers = Watchers(board, Settings(), sources, quiet)
     for _ in range(3):
         watchers.observe()
     board.know(links={2: False})
@@ -58,9 +55,11 @@ class Reader:
         settings = Settings(cluster_id="web")
         keyring: Any = SimpleNamespace(refresh=lambda: None)
         metadata: Any = SimpleNamespace(public_ips=self._public_ips)
-        table: Any = SimpleNamespace(get_status=lambda **_: self.status)
+        arbiter = SimpleNamespace(
+            get_status=lambda **_: self.status, drop_ipv4=lambda: self.changes.append(self.now)
+        )
         self.status: ClusterStatus | None = None
-        sources: Any = (table, metadata, keyring, None)
+        sources = fake_sources(arbiter=arbiter, metadata=metadata, keyring=keyring)
         self.changes: list[float] = []
         self.said: list[str] = []
         self.watchers = Watchers(
@@ -68,7 +67,6 @@ class Reader:
             settings,
             sources,
             lambda sentence, **_: self.said.append(sentence),
-            lambda: self.changes.append(self.now),
         )
 
     def read(self, answer: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:

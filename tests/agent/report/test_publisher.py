@@ -79,7 +79,7 @@ def test_another_kind_of_failure_is_said_after_five_minutes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now, lines = [1_000.0], []
-    monkeypatch.setattr("eip_agent.calls.outcome.time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr("eip_agent.calls.system.time", SimpleNamespace(monotonic=lambda: now[0]))
     outcome = Outcome("Publishing", lambda _sentence, **fields: lines.append(fields))
     for _ in range(86_400):
         outcome.failed("connect", "a")

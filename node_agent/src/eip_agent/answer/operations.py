@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import time
 from collections.abc import Mapping
 from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Any, Callable
@@ -41,6 +40,7 @@ class Operations:
         say: Callable[..., None],
     ) -> None:
         self._board, self._settings, self._say = board, settings, say
+        self._system = board.system
         self._health = health
         self._made_way: dict[str, float] = {}
         self._reporter, self._publisher, self._clean_up = reporter, publisher, clean_up
@@ -71,7 +71,7 @@ class Operations:
 
     def _start(self, resource: str, seconds: float, alive: Alive) -> Mapping[str, Any]:
         with self._board.changed:
-            began = time.monotonic()
+            began = self._system.monotonic()
             self._board.words.drop_note("released", resource)
             word = Word("starting", began, claim=self._reporter.next_order)
             self._board.set_word(resource, word)
@@ -81,7 +81,7 @@ class Operations:
         self._board.metadata_wake.set()
         verdict = self._await_grant(resource, word, began + seconds, alive)
         with self._board.changed:
-            now = time.monotonic()
+            now = self._system.monotonic()
             if self._board.sight().words.get(resource) is not word:
                 verdict = _OVERTAKEN
             granted = verdict.outcome == "granted"
@@ -109,7 +109,7 @@ class Operations:
     def _ban(self, resource: str) -> None:
         """Pacemaker bans this node for what it is told now: the next report must go on asking."""
         with self._board.changed:
-            self._clean_up.note(resource, time.monotonic())
+            self._clean_up.note(resource, self._system.monotonic())
             self._board.know(owed=frozenset(self._clean_up.resources))
 
     def _await_grant(self, resource: str, word: Word, deadline: float, alive: Alive) -> Verdict:
@@ -156,7 +156,7 @@ class Operations:
 
     def _stop(self, resource: str) -> Mapping[str, Any]:
         self._board.words.drop_note("released", resource)
-        self._board.set_word(resource, Word("stopped", time.monotonic()))
+        self._board.set_word(resource, Word("stopped", self._system.monotonic()))
         self._reporter.flush(_RELEASE_SECONDS)
         return {"outcome": "released"}
 
@@ -165,7 +165,7 @@ class Operations:
         with self._board.changed:
             if self._board.words.drop_note("released", resource):
                 self._say("The resource was stopped while the agent was away", resource=resource)
-                self._board.set_word(resource, Word("stopped", time.monotonic()))
+                self._board.set_word(resource, Word("stopped", self._system.monotonic()))
             s = self._board.sight()
             word = s.words.get(resource)
             if word is None:
@@ -178,7 +178,7 @@ class Operations:
             lost = "" if word is None or _is_back(s, resource, word) else word.lost
             if not lost and (word is None or word.state == "stopped"):
                 self._say("The resource agent says that it runs here", resource=resource)
-                self._board.set_word(resource, Word("started", time.monotonic()))
+                self._board.set_word(resource, Word("started", self._system.monotonic()))
             s = self._board.sight()
         verdict = self._judge(s, resource)
         if verdict.outcome == "lost" and not lost:
@@ -190,7 +190,9 @@ class Operations:
             text = "The address is lost"
             self._say(text, priority=LOG_WARNING, resource=resource, reason=verdict.reason)
             self._ban(resource)
-            self._board.set_word(resource, Word("stopped", time.monotonic(), lost=verdict.reason))
+            self._board.set_word(
+                resource, Word("stopped", self._system.monotonic(), lost=verdict.reason)
+            )
         return self._told(verdict)
 
     def _told(self, verdict: Verdict) -> dict[str, Any]:
@@ -208,11 +210,11 @@ class Operations:
 
         If that takes longer than a second, the metadata service alone can tell.
         """
-        began = time.monotonic()
+        began = self._system.monotonic()
         self._board.status_wake.set()
         with self._board.changed:
             while self._board.sight().status_at < began:
-                left = began + _LOOK_AGAIN_SECONDS - time.monotonic()
+                left = began + _LOOK_AGAIN_SECONDS - self._system.monotonic()
                 if left <= 0:
                     s = dataclasses.replace(self._board.sight(), status=None)
                     return self._judge(s, resource)

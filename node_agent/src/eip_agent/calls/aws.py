@@ -20,6 +20,7 @@ from typing import Any, Protocol
 from eip_contract.document import read_object
 
 from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
+from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.calls.ways import Way, Ways
 from eip_agent.settings import Settings
 
@@ -35,7 +36,8 @@ class Clock:
     Orders end by AWS's time, and a signature is taken from a machine that is minutes off.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, system: System = REAL_SYSTEM) -> None:
+        self._system = system
         self._epoch_at_0: float | None = None
 
     @property
@@ -46,15 +48,15 @@ class Clock:
     def heard(self, date: str) -> None:
         """Takes an answer's `Date` in; one that cannot be read changes nothing."""
         try:
-            self._epoch_at_0 = parsedate_to_datetime(date).timestamp() - time.monotonic()
+            self._epoch_at_0 = parsedate_to_datetime(date).timestamp() - self._system.monotonic()
         except (TypeError, ValueError, IndexError, OverflowError, OSError):
             return
 
     def now_ms(self) -> int:
         """Milliseconds since the epoch, to a second."""
         if self._epoch_at_0 is None:
-            return int(time.time() * 1000)
-        return int((self._epoch_at_0 + time.monotonic()) * 1000)
+            return int(self._system.time() * 1000)
+        return int((self._epoch_at_0 + self._system.monotonic()) * 1000)
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from typing import Any, Callable
 
 Say = Callable[..., None]
 Run = Callable[[list[str]], str]
-"""`attempt` for one command."""
+"""`System.attempt` for one command."""
 
 ATTEMPT_SECONDS = 10.0
 """A tool that changes something waits for the answers of Pacemaker's daemons."""
@@ -101,9 +101,3 @@ def ask(
     if len(done.output) > _LONGEST_ANSWER:
         raise NoAnswerError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
     return done
-
-
-def attempt(command: Sequence[str], arguments: Sequence[str]) -> str:
-    """Runs one of Pacemaker's tools; returns its complaint in one line, empty when it succeeded."""
-    done = ended([*command, *arguments], ATTEMPT_SECONDS)
-    return "" if done.status == 0 else done.trouble(done.said)

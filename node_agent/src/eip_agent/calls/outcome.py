@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from syslog import LOG_WARNING
 from typing import Callable
+
+from eip_agent.calls.system import REAL_SYSTEM, System
 
 _SAY_AGAIN_SECONDS = 300.0
 
@@ -12,8 +13,8 @@ _SAY_AGAIN_SECONDS = 300.0
 class Outcome:
     """Whether calls of one kind succeed; says a sentence when that changes."""
 
-    def __init__(self, what: str, say: Callable[..., None]) -> None:
-        self._what, self._say = what, say
+    def __init__(self, what: str, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
+        self._what, self._say, self._system = what, say, system
         self.trouble = ""
         self._kind, self._said_at = "", float("-inf")
         self.since, self.succeeded_at = 0.0, float("-inf")
@@ -22,14 +23,14 @@ class Outcome:
     @property
     def lasts_seconds(self) -> float | None:
         """For how long the calls have failed, None while they succeed."""
-        return round(time.monotonic() - self.since, 1) if self.trouble else None
+        return round(self._system.monotonic() - self.since, 1) if self.trouble else None
 
     def failed(self, kind: str, message: str) -> None:
         """Notes a failure; the first is said, and another kind of it now and then.
 
         The kinds of one outage may alternate for a day.
         """
-        now = time.monotonic()
+        now = self._system.monotonic()
         if not self.trouble:
             self.since = now
         if not self.trouble or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
@@ -40,6 +41,6 @@ class Outcome:
     def succeeded(self) -> None:
         """Notes a success."""
         if self.trouble:
-            seconds = f"{time.monotonic() - self.since:.1f}"
+            seconds = f"{self._system.monotonic() - self.since:.1f}"
             self._say(f"{self._what} succeeds again", after_seconds=seconds)
-        self._kind, self.trouble, self.succeeded_at = "", "", time.monotonic()
+        self._kind, self.trouble, self.succeeded_at = "", "", self._system.monotonic()

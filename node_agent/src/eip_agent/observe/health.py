@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.settings import Settings
 
 ATTRIBUTE = "#health-eip-agent"
@@ -60,15 +61,17 @@ class Judged:
 class Health:
     """Runs the configured checks one after the other, and tells Pacemaker the outcome."""
 
-    def __init__(self, settings: Settings, say: Callable[..., None]) -> None:
-        self._settings, self._say = settings, say
+    def __init__(
+        self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
+    ) -> None:
+        self._settings, self._say, self._system = settings, say, system
         self._command = [*shlex.split(settings.attrd_updater), "--name", ATTRIBUTE]
         self._checks = checks(settings)
         self._judged: dict[str, Judged] = {}
         self._begun = self._wanting = False
         self._unasked: set[str] = set()
         self._told, self._told_at = "", float("-inf")
-        self._telling = Outcome("Telling Pacemaker this node's health", say)
+        self._telling = Outcome("Telling Pacemaker this node's health", say, system)
 
     @property
     def failing(self) -> list[str]:
@@ -103,7 +106,7 @@ class Health:
 
         A node that was red must not be called well for want of an answer.
         """
-        done = ended([*self._command, "--query"], COMMAND_SECONDS)
+        done = self._system.run([*self._command, "--query"], COMMAND_SECONDS)
         known = done.said
         if done.status != 0 and _NO_VALUE not in known:
             if not self._wanting:
@@ -121,7 +124,7 @@ class Health:
 
     def _tell(self, value: str) -> None:
         """Sets the attribute; again now and then, as a Pacemaker that restarts forgets it."""
-        now = time.monotonic()
+        now = self._system.monotonic()
         if value == self._told and now - self._told_at < _SAY_AGAIN_SECONDS:
             return
         if self._update("--update", value, "--delay", "0"):
@@ -129,7 +132,7 @@ class Health:
 
     def _update(self, *arguments: str) -> bool:
         """Asks Pacemaker to change the attribute; what it answers to that is kept."""
-        done = ended([*self._command, *arguments], COMMAND_SECONDS)
+        done = self._system.run([*self._command, *arguments], COMMAND_SECONDS)
         if done.status == 0:
             self._telling.succeeded()
         else:

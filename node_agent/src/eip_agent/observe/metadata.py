@@ -10,7 +10,7 @@ import calendar
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from eip_contract.document import read_object
 from eip_contract.fields import INSTANCE_ID, IPV4
@@ -50,6 +50,20 @@ class Interface:
     private_ips: tuple[str, ...]
     public: Mapping[str, str]
     interface_id: str = ""
+
+
+class InstanceMetadata(Protocol):
+    """The part of the metadata service that the running agent uses."""
+
+    @property
+    def server_date(self) -> str:
+        """Return the `Date` header of the last response, or "" if there was none."""
+
+    def public_ips(self) -> tuple[str, ...]:
+        """Return this instance's public IP addresses, sorted."""
+
+    def credentials(self) -> Credentials:
+        """Return the credentials of this instance's role."""
 
 
 class _Session:
@@ -198,7 +212,7 @@ class Keyring:
     _AHEAD_SECONDS = 900
 
     def __init__(
-        self, service: MetadataService, fixed: Credentials | None, clock: Clock | None = None
+        self, service: InstanceMetadata, fixed: Credentials | None, clock: Clock | None = None
     ) -> None:
         self._service = service
         self._credentials = fixed

@@ -16,21 +16,21 @@ import os
 import re
 import shlex
 import shutil
-import time
 import xml.etree.ElementTree as ET
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Callable
 
 from eip_contract.fields import NAME
 
-from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError, ended
+from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.observe.cib import TOO_LARGE, Cib
 from eip_agent.observe.quorum import votes
 from eip_agent.observe.scheduler import answers, unanswered
 from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.remember.sight import NEVER, Chance, Sight
 from eip_agent.settings import Settings
 
 _LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 3.0
@@ -50,13 +50,42 @@ _VERSION = re.compile(r"\b(?:admin_epoch|epoch|num_updates)=\S+")
 _CLOCKS = re.compile(r"<(?:last_update|pacemakerd)\b[^>]*>")
 
 
+@dataclasses.dataclass(frozen=True)
+class CibCopy:
+    """A copy of the live CIB on which Pacemaker's scheduler can be run.
+
+    Attributes:
+        root: The `cib` element.
+        forecast: Takes the active node of each resource, and returns where the scheduler would
+            place each resource. Raises `NoAnswerError` or `OSError` if a tool fails.
+    """
+
+    root: ET.Element
+    forecast: Callable[[Mapping[str, str]], dict[str, Chance]]
+
+
+def copy_cib(settings: Settings) -> CibCopy:
+    """Copy the live CIB into a private directory, replacing the previous copy."""
+    folder = os.path.join(os.path.dirname(settings.socket), "scheduler")
+    shutil.rmtree(folder, ignore_errors=True)
+    os.makedirs(folder, mode=0o700)
+    cib = Cib.live(settings, folder)
+    return CibCopy(cib.root, partial(answers, cib))
+
+
 class Outlook:
     """Keeps on the board what the scheduler would make of the watched resources."""
 
-    def __init__(self, board: Board, settings: Settings, say: Callable[..., None]) -> None:
+    def __init__(
+        self,
+        board: Board,
+        settings: Settings,
+        copy: Callable[[Settings], CibCopy],
+        say: Callable[..., None],
+    ) -> None:
         self._board, self._settings = board, settings
-        self._folder = os.path.join(os.path.dirname(settings.socket), "scheduler")
-        self._asking = Outcome("Asking Pacemaker's scheduler", say)
+        self._system, self._copy_cib = board.system, copy
+        self._asking = Outcome("Asking Pacemaker's scheduler", say, board.system)
         self._quorumtool = [*shlex.split(settings.corosync_quorumtool), "-s"]
         self._text = self._shown = ""
         self._holders: dict[str, str] = {}
@@ -69,7 +98,7 @@ class Outlook:
 
     def step(self) -> float:
         """Asks if there is reason to; returns the seconds until it looks for one again."""
-        s, now = self._board.glance(), time.monotonic()
+        s, now = self._board.glance(), self._system.monotonic()
         if s.crm_mon is not self._text:
             self._text, shown = s.crm_mon, _CLOCKS.sub("", s.crm_mon)
             if shown != self._shown:
@@ -94,7 +123,7 @@ class Outlook:
         if now - self._votes_at < _VOTES_SECONDS and casts == self._casts:
             return
         self._votes_at, self._casts = now, casts
-        found = votes(ended(self._quorumtool, COMMAND_SECONDS).output)
+        found = votes(self._system.run(self._quorumtool, COMMAND_SECONDS).output)
         if found and found != self._votes:
             self._changed_at = now if self._votes else self._changed_at
             self._votes = found
@@ -109,7 +138,7 @@ class Outlook:
             return
         self._version_at = now
         command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
-        found = _version_of(ended(command, COMMAND_SECONDS).output)
+        found = _version_of(self._system.run(command, COMMAND_SECONDS).output)
         if found and found != self._version and self._changed_at < now:
             self._changed_at, self._is_restless = now, True
 
@@ -122,23 +151,21 @@ class Outlook:
         return due and now >= self._not_before
 
     def _ask(self) -> None:
-        began, failing = time.monotonic(), self._board.glance().pacemaker.failing
-        shutil.rmtree(self._folder, ignore_errors=True)  # the copies of last time
+        began, failing = self._system.monotonic(), self._board.glance().pacemaker.failing
         text = ""
         try:
-            os.makedirs(self._folder, mode=0o700)
             # Pacemaker's own name for this node, whatever the machine's is.
             settings = dataclasses.replace(self._settings, node_name=self._board.glance().node_name)
-            cib = Cib.live(settings, self._folder)
+            cib = self._copy_cib(settings)
             self._board.know(corosync_cluster=_name_of(cib.root))
             text = ET.tostring(cib.root, "unicode")
-            chances = answers(cib, self._holders)
+            chances = cib.forecast(self._holders)
         except (NoAnswerError, OSError) as error:
             self._asking.failed("no answer", str(error))
             chances = unanswered(self._settings.resources, str(error))
         else:
             self._asking.succeeded()
-        over = time.monotonic()
+        over = self._system.monotonic()
         pause = min(_PAUSE_FACTOR * (over - began), _LONGEST_PAUSE_SECONDS)
         self._asked_at, self._not_before = began, over + pause
         unknown = any(None in (each.could_run, each.next_node) for each in chances.values())

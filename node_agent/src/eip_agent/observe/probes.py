@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
-import time
 import xml.etree.ElementTree as ET
 from collections.abc import Collection
 from typing import Callable
 
-from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.commands import COMMAND_SECONDS
+from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.observe.roles import base_name, ways_of
 from eip_agent.remember.sight import PacemakerView, Sight
@@ -34,8 +34,8 @@ _UNDER_WAY = "-1"
 class Probes:
     """Asks the CIB about what ran here a moment ago and is shown as stopped."""
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
+    def __init__(self, settings: Settings, system: System = REAL_SYSTEM) -> None:
+        self._settings, self._system = settings, system
         self._doubted_since: dict[str, float] = {}
 
     def checked(self, look: Look, before: Sight) -> tuple[PacemakerView, str]:
@@ -43,7 +43,7 @@ class Probes:
         seen, crm_mon = look()
         if seen.state not in SETTLED_STATES:
             return seen, crm_mon
-        now, since = time.monotonic(), self._doubted_since
+        now, since = self._system.monotonic(), self._doubted_since
         stopped = [name for name, role in seen.roles.items() if role == "stopped"]
         doubted = [name for name in stopped if _is_doubted(before, name, crm_mon)]
         self._doubted_since = since = {name: since.get(name, now) for name in doubted}
@@ -62,7 +62,7 @@ class Probes:
         """Those that have yet to be probed, None where the CIB cannot be read."""
         xpath = f"//node_state[@uname='{node}']//lrm_resource"
         command = [*shlex.split(self._settings.cibadmin), "--query", "--xpath", xpath]
-        done = ended(command, COMMAND_SECONDS)
+        done = self._system.run(command, COMMAND_SECONDS)
         if done.status not in (0, _NO_MATCH):
             return None
         try:
@@ -90,11 +90,12 @@ def is_ours(crm_mon: str, name: str) -> bool:
     return any(copy.get("resource_agent", "").endswith(_OURS) for copy in copies)
 
 
-def has_left(settings: Settings, s: Sight) -> bool:
+def has_left(settings: Settings, s: Sight, system: System = REAL_SYSTEM) -> bool:
     """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
     if s.pacemaker_trouble or s.pacemaker.state == "offline":
         return False
-    shown = ended([*shlex.split(settings.crm_mon), "-1", "--inactive", "--output-as=xml"], 2.0)
+    command = [*shlex.split(settings.crm_mon), "-1", "--inactive", "--output-as=xml"]
+    shown = system.run(command, 2.0)
     return shown.status == 0 and "<node " in shown.output and _OURS not in shown.output
 
 

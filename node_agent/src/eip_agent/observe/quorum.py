@@ -10,8 +10,9 @@ import shlex
 from collections.abc import Collection
 from typing import Callable
 
-from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.commands import COMMAND_SECONDS
 from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.observe.pacemaker import parse_quorum_mode
 from eip_agent.remember.sight import NEVER, PacemakerView
 from eip_agent.settings import Settings
@@ -78,9 +79,12 @@ def quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
 class QuorumMode:
     """Asks for one thread; a nodelist that is loaded anew changes the members or their ids."""
 
-    def __init__(self, settings: Settings, say: Callable[..., None]) -> None:
+    def __init__(
+        self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
+    ) -> None:
+        self._system = system
         self._command = [*shlex.split(settings.corosync_quorumtool), "-s"]
-        self._asking = Outcome("Asking Corosync for its quorum", say)
+        self._asking = Outcome("Asking Corosync for its quorum", say, system)
         self._asked: tuple[object, float] = (None, NEVER)
 
     def of(self, seen: PacemakerView, known: str, now: float) -> str:
@@ -88,7 +92,7 @@ class QuorumMode:
         who, (asked_for, at) = (seen.members, seen.node_ids), self._asked
         if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:
             return known
-        done = ended(self._command, COMMAND_SECONDS)
+        done = self._system.run(self._command, COMMAND_SECONDS)
         mode = parse_quorum_mode(done.output)
         if mode == "unknown":
             # A tool that fails says nothing of the quorum; the next look asks again.

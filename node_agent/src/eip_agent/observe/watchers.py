@@ -6,23 +6,19 @@ Each step asks once, puts the answer on the board and returns the seconds until 
 from __future__ import annotations
 
 import dataclasses
-import time
 from collections.abc import Mapping
 from typing import Any, Callable
 
 from eip_contract.report import MAX_NODES
 
 from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.unheard import sighting
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers, resource_state
-from eip_agent.observe.controller import Controller
-from eip_agent.observe.corosync import CommandLinks, LibraryLinks, NoReadingError
-from eip_agent.observe.looking import Looking
-from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.observe.corosync import NoReadingError
 from eip_agent.observe.probes import Probes
 from eip_agent.observe.quorum import QuorumMode
+from eip_agent.observe.sources import Sources
 from eip_agent.observe.state import State
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER, OPEN, PacemakerView, Sight, Word
@@ -44,16 +40,14 @@ class Watchers:
         self,
         board: Board,
         settings: Settings,
-        sources: tuple[Exchange, MetadataService, Keyring, LibraryLinks | CommandLinks],
+        sources: Sources,
         say: Callable[..., None],
-        public_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self._board, self._settings, self._say = board, settings, say
-        self._public_changed = public_changed
-        self._table, self._metadata, self._keyring, self._links = sources
-        self._asking_corosync = Outcome("Asking Corosync for its links", say)
-        self._quorum, self._controller = QuorumMode(settings, say), Controller()
-        self._looking, self._probes = Looking(settings, say), Probes(settings)
+        self._sources, self._system = sources, board.system
+        self._asking_corosync = Outcome("Asking Corosync for its links", say, board.system)
+        self._quorum = QuorumMode(settings, say, board.system)
+        self._probes = Probes(settings, board.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.calm_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER
@@ -61,12 +55,14 @@ class Watchers:
 
     def observe(self) -> float:
         """Asks Pacemaker, and reads notes that the resource agent left while nobody answered."""
-        began = time.monotonic()
+        began = self._system.monotonic()
         known = self._board.sight()
-        seen, text = self._probes.checked(lambda: self._looking.look(known.node_name), known)
+        seen, text = self._probes.checked(
+            lambda: self._sources.crm_mon.look(known.node_name), known
+        )
         unread = seen.state in _UNREADABLE
         if not unread:
-            self._controller.remember()
+            self._sources.controller.remember()
         mode = "unknown" if unread else self._quorum.of(seen, known.quorum_mode, began)
         with self._board.changed:
             if seen.node_name:
@@ -169,7 +165,7 @@ class Watchers:
 
     def _tell_membership(self, before: PacemakerView, after: PacemakerView) -> None:
         if (before.state, before.members) != (after.state, after.members):
-            self._joined_at = time.monotonic()
+            self._joined_at = self._system.monotonic()
             self._say(
                 "Pacemaker's view changed",
                 state=after.state,
@@ -180,7 +176,7 @@ class Watchers:
 
     def watch_links(self) -> float:
         """Asks Corosync which nodes its links reach."""
-        if self._controller.has_ended():
+        if self._sources.controller.has_ended():
             self._board.observer_wake.set()
         s = self._board.glance()
         names = {i: name for name, i in s.pacemaker.node_ids.items() if name != s.node_name}
@@ -203,9 +199,9 @@ class Watchers:
         self, s: Sight, names: Mapping[int, str]
     ) -> tuple[Mapping[int, bool] | None, bool]:
         """What the links reach, None where that is not known, and whether Corosync is gone."""
-        began = time.monotonic()
+        began = self._system.monotonic()
         try:
-            links = self._links.read(names)
+            links = self._sources.links.read(names)
         except NoReadingError as error:
             self._asking_corosync.failed("unreadable", str(error))
             self._board.know(links_unread=True)
@@ -219,9 +215,9 @@ class Watchers:
 
     def read_status(self) -> float:
         """Reads the cluster's state from the table."""
-        began = time.monotonic()
+        began = self._system.monotonic()
         try:
-            status = self._table.get_status(consistent=_starting(self._board.glance()))
+            status = self._sources.arbiter.get_status(consistent=_starting(self._board.glance()))
         except ExchangeError as error:
             self._board.reading.failed(error.kind, str(error))
         else:
@@ -241,7 +237,7 @@ class Watchers:
         `ask_metadata`, which is the only evidence that a node has while it cannot call AWS.
         """
         try:
-            self._keyring.refresh()
+            self._sources.keyring.refresh()
         except ExchangeError as error:
             self._board.refreshing_credentials.failed(error.kind, str(error))
             return self._settings.alert_seconds
@@ -250,16 +246,16 @@ class Watchers:
 
     def ask_metadata(self) -> float:
         """Read the public addresses of this instance from IMDS."""
-        ips, asked = None, time.monotonic()
+        ips, asked = None, self._system.monotonic()
         try:
-            ips = self._metadata.public_ips()
+            ips = self._sources.metadata.public_ips()
         except ExchangeError as error:
             self._board.asking_metadata.failed(error.kind, str(error))
         else:
             self._board.asking_metadata.succeeded()
         if ips is not None and ips != self._board.glance().public_ips:
             # EC2 took or gave an address: a connection that was made by the old one is dead.
-            self._public_changed()
+            self._sources.arbiter.drop_ipv4()
         with self._board.changed:
             s = self._board.sight()
             seen = {name: each for name in s.words if (each := sighting(s, name, ips, asked))}

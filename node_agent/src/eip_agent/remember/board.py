@@ -6,12 +6,11 @@ Facts are put in whole and read whole; nothing is judged here.
 from __future__ import annotations
 
 import dataclasses
-import threading
-import time
 from syslog import LOG_WARNING
 from typing import Any, Callable
 
 from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Sight, Word
 
@@ -21,25 +20,32 @@ class Board:
 
     `changed` is the lock and the bell: whoever holds it sees a board that stands still. It is
     re-entrant, and nothing that may block on a network is done while it is held.
+
+    `system` provides the clock, threads and commands for every component that uses this board.
     """
 
     def __init__(
-        self, node_name: str, instance_id: str, words: Words, say: Callable[..., None]
+        self,
+        node_name: str,
+        instance_id: str,
+        words: Words,
+        say: Callable[..., None],
+        system: System = REAL_SYSTEM,
     ) -> None:
-        now = time.monotonic()
-        self.changed = threading.Condition(threading.RLock())
-        self.publishing = Outcome("Publishing", say)
-        self.calling = Outcome("Calling the function's URL", say)
-        self.reading = Outcome("Reading the state", say)
-        self.looking = Outcome("Asking Pacemaker", say)
-        self.asking_metadata = Outcome("Asking the metadata service", say)
-        self.refreshing_credentials = Outcome("Refreshing credentials", say)
-        self.keeping = Outcome("Writing to the state folder", say)
-        self.observer_wake = threading.Event()
-        self.status_wake = threading.Event()
-        self.metadata_wake = threading.Event()
-        self.order_wake = threading.Event()
-        self.outlook_wake = threading.Event()
+        self.system, now = system, system.monotonic()
+        self.changed = system.new_condition()
+        self.publishing = Outcome("Publishing", say, system)
+        self.calling = Outcome("Calling the function's URL", say, system)
+        self.reading = Outcome("Reading the state", say, system)
+        self.looking = Outcome("Asking Pacemaker", say, system)
+        self.asking_metadata = Outcome("Asking the metadata service", say, system)
+        self.refreshing_credentials = Outcome("Refreshing credentials", say, system)
+        self.keeping = Outcome("Writing to the state folder", say, system)
+        self.observer_wake = system.new_event()
+        self.status_wake = system.new_event()
+        self.metadata_wake = system.new_event()
+        self.order_wake = system.new_event()
+        self.outlook_wake = system.new_event()
         self.cadence_seconds = 1.0
         self.words, self._say = words, say
         self._sight = Sight(node_name, instance_id, now, words=words.load(now))
@@ -49,7 +55,7 @@ class Board:
         with self.changed:
             return dataclasses.replace(
                 self._sight,
-                now=time.monotonic(),
+                now=self.system.monotonic(),
                 publish_trouble=self.publish_trouble,
                 status_trouble=self.reading.trouble,
                 pacemaker_trouble=self.looking.trouble,

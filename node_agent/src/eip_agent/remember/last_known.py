@@ -6,7 +6,6 @@ agent that was started anew knows which address may come to this node.
 
 from __future__ import annotations
 
-import json
 import os
 from dataclasses import dataclass
 from typing import Callable
@@ -15,7 +14,7 @@ from eip_contract.document import MALFORMED
 from eip_contract.state_item import ClusterStatus, read_status
 
 from eip_agent.remember.board import Board
-from eip_agent.remember.memory import read_json, replace_file
+from eip_agent.remember.memory import REAL_FILES, Files
 from eip_agent.remember.sight import NEVER
 from eip_agent.settings import Settings
 
@@ -37,9 +36,9 @@ def path_of(state_dir: str) -> str:
     return os.path.join(state_dir, "last-known.json")
 
 
-def read_last_known(path: str, cluster_id: str) -> LastKnown | None:
+def read_last_known(path: str, cluster_id: str, files: Files = REAL_FILES) -> LastKnown | None:
     """What was kept of this cluster; None where there is nothing that can be read."""
-    raw = read_json(path)
+    raw = files.read_json(path)
     try:
         if raw["cluster_id"] != cluster_id:
             return None
@@ -52,15 +51,17 @@ def read_last_known(path: str, cluster_id: str) -> LastKnown | None:
 class Keeper:
     """Writes the state when it tells something new, and each minute how recent it is."""
 
-    def __init__(self, board: Board, settings: Settings, now_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, board: Board, settings: Settings, now_ms: Callable[[], int], files: Files
+    ) -> None:
         self._board, self._settings, self._now_ms = board, settings, now_ms
-        self._path = path_of(settings.state_dir)
+        self._files, self._path = files, path_of(settings.state_dir)
         self._kept: object = None
         self._kept_at = NEVER
 
     def recall(self) -> None:
         """Puts on the board what an earlier agent of this instance knew, as an old reading."""
-        known = read_last_known(self._path, self._settings.cluster_id)
+        known = read_last_known(self._path, self._settings.cluster_id, self._files)
         if known is not None and known.instance_id == self._board.glance().instance_id:
             self._board.know(status=known.status)
 
@@ -80,7 +81,7 @@ class Keeper:
             "item": s.status.item,
         }
         try:
-            replace_file(self._path, json.dumps(raw))
+            self._files.write_json(self._path, raw)
         except OSError as error:
             self._board.keeping.failed("disk", error.strerror or str(error))
         else:

@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import threading
+from collections.abc import Mapping
 from typing import Any
 
 from eip_contract.document import read_object
@@ -48,6 +49,43 @@ def read_json(path: str) -> dict[str, Any]:
         return {}
 
 
+class Files:
+    """The real file system, as far as the daemon uses it. The simulation has a fake."""
+
+    def make_directory(self, path: str) -> None:
+        """Create a directory and its parents. Errors are reported later, by the first write."""
+        with contextlib.suppress(OSError):
+            os.makedirs(path, exist_ok=True)
+
+    def read_json(self, path: str) -> dict[str, Any]:
+        """Return the JSON object in a file, or an empty one if the file is missing or damaged."""
+        return read_json(path)
+
+    def write_json(self, path: str, value: Mapping[str, Any]) -> None:
+        """Replace a file atomically; raise `OSError` on failure."""
+        replace_file(path, json.dumps(value))
+
+    def exists(self, path: str) -> bool:
+        """Return True if the path is a regular file."""
+        return os.path.isfile(path)
+
+    def touch(self, path: str) -> None:
+        """Create an empty file, unless it exists or the disk is full."""
+        with contextlib.suppress(OSError):
+            open(path, "xb").close()
+
+    def remove(self, path: str) -> bool:
+        """Remove a file; return True if it was removed."""
+        try:
+            os.unlink(path)
+        except OSError:
+            return False
+        return True
+
+
+REAL_FILES = Files()
+
+
 class Words:
     """The resource agent's last words, and notes that either agent leaves: empty files.
 
@@ -55,15 +93,15 @@ class Words:
     that we caused, and has yet to forget it.
     """
 
-    def __init__(self, run_dir: str) -> None:
-        self._run_dir = run_dir
+    def __init__(self, run_dir: str, files: Files = REAL_FILES) -> None:
+        self._run_dir, self._files = run_dir, files
         self._path = os.path.join(run_dir, "words.json")
 
     def load(self, now: float) -> dict[str, Word]:
         """The remembered words as of `now`; a start that was waiting has to be said again."""
         return {
             name: Word(at=now, **{key: raw[key] for key in _KEPT if key in raw})
-            for name, raw in read_json(self._path).items()
+            for name, raw in self._files.read_json(self._path).items()
             if isinstance(raw, dict) and raw.get("state") in ("started", "stopped")
         }
 
@@ -71,25 +109,19 @@ class Words:
         """Remembers the words, or else none: after a restart, older ones would be believed."""
         plain = {name: {key: getattr(word, key) for key in _KEPT} for name, word in words.items()}
         try:
-            replace_file(self._path, json.dumps(plain))
+            self._files.write_json(self._path, plain)
         except OSError:
-            with contextlib.suppress(OSError):
-                os.unlink(self._path)
+            self._files.remove(self._path)
             raise
 
     def has_note(self, kind: str, resource: str) -> bool:
         """Whether there is such a note."""
-        return os.path.isfile(os.path.join(self._run_dir, f"{kind}.{resource}"))
+        return self._files.exists(f"{self._run_dir}/{kind}.{resource}")
 
     def leave_note(self, kind: str, resource: str) -> None:
         """Leaves a note, unless there is one or no room for it."""
-        with contextlib.suppress(OSError):
-            open(os.path.join(self._run_dir, f"{kind}.{resource}"), "xb").close()
+        self._files.touch(f"{self._run_dir}/{kind}.{resource}")
 
     def drop_note(self, kind: str, resource: str) -> bool:
         """Removes a resource's note and tells whether there was one."""
-        try:
-            os.unlink(os.path.join(self._run_dir, f"{kind}.{resource}"))
-        except OSError:
-            return False
-        return True
+        return self._files.remove(f"{self._run_dir}/{kind}.{resource}")

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import shlex
-import time
 from syslog import LOG_WARNING
 
-from eip_agent.calls.commands import ATTEMPT_SECONDS, Say, ended
+from eip_agent.calls.commands import ATTEMPT_SECONDS, Say
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import NEVER
 from eip_agent.settings import Settings
@@ -23,7 +22,7 @@ class Away:
 
     def __init__(self, board: Board, settings: Settings, say: Say) -> None:
         self._board, self._settings, self._say = board, settings, say
-        self._began_at, self._is_told = time.monotonic(), board.words.has_note(*_NOTE)
+        self._began_at, self._is_told = board.system.monotonic(), board.words.has_note(*_NOTE)
         self._seconds = max(AWAY_SECONDS, 3 * settings.calm_seconds)
 
     def step(self) -> float:
@@ -43,7 +42,8 @@ class Away:
             "EIP_SENTENCE": sentence if is_away else f"{s.node_name} reaches the arbiter again.",
             "EIP_COMMAND": "eip-agent break-glass" if is_away else "eip-agent status",
         }
-        done = ended(shlex.split(self._settings.away_command), ATTEMPT_SECONDS, told)
+        command = shlex.split(self._settings.away_command)
+        done = self._board.system.run(command, ATTEMPT_SECONDS, told)
         if done.status != 0:
             self._say("`away_command` failed", priority=LOG_WARNING, reason=done.trouble())
             return _AGAIN_SECONDS

@@ -7,11 +7,10 @@ calm report goes by it, so that a way that is dead is known before a failover ne
 
 from __future__ import annotations
 
-import threading
-import time
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.system import REAL_SYSTEM, System
 
 if TYPE_CHECKING:
     from eip_contract.report import NodeReport
@@ -26,7 +25,7 @@ _CALM_CHANCE_SECONDS = 1.5
 """The same for a calm report. The URL's call itself may last as long as a move."""
 
 
-class Publisher(threading.Thread):
+class Publisher:
     """Sends by one way what `offer` hands over; a report that is overtaken before is dropped.
 
     `second` is another way, which takes what is urgent, and what this one could not send. What that
@@ -38,12 +37,13 @@ class Publisher(threading.Thread):
         put: Callable[[NodeReport], None],
         outcome: Outcome,
         second: Publisher | None = None,
+        system: System = REAL_SYSTEM,
     ) -> None:
-        super().__init__(name="publisher", daemon=True)
+        self._system = system
         self._put, self._outcome, self.second = put, outcome, second
         if second is not None:
             second.second = self
-        self._changed = threading.Condition()
+        self._changed = system.new_condition()
         self._next: NodeReport | None = None
         self.newest = (0, -1)
         """The number of the newest report that was handed over."""
@@ -70,7 +70,7 @@ class Publisher(threading.Thread):
 
     def _hand_over(self, report: NodeReport, chance_seconds: float = 0.0) -> None:
         with self._changed:
-            until = time.monotonic() + chance_seconds if chance_seconds else 0.0
+            until = self._system.monotonic() + chance_seconds if chance_seconds else 0.0
             # A report that takes the place of one that waits does not begin the wait again.
             self._gives_way_until = min(until, self._gives_way_until) if self._next else until
             # What the other way could not send may come after newer news.
@@ -107,13 +107,16 @@ class Publisher(threading.Thread):
             self._changed.notify_all()
             return self._changed.wait_for(lambda: self._sent_seq >= seq, seconds)
 
-    def run(self) -> None:
-        """The thread."""
+    def start(self) -> None:
+        """Start the thread that sends the reports."""
+        self._system.start_thread(self._run)
+
+    def _run(self) -> None:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._next is not None)
-                while not self._is_done() and self._gives_way_until > time.monotonic():
-                    self._changed.wait(self._gives_way_until - time.monotonic())
+                while not self._is_done() and self._gives_way_until > self._system.monotonic():
+                    self._changed.wait(self._gives_way_until - self._system.monotonic())
                 report = None if self._is_done() else self._next
                 self._next = None
             if report is None:
@@ -131,7 +134,7 @@ class Publisher(threading.Thread):
         """By whichever way; the same one is counted once."""
         with self._changed:
             if self.taken is None or _number(report) > _number(self.taken[0]):
-                self.taken = report, time.monotonic()
+                self.taken = report, self._system.monotonic()
                 self._sent_seq, self.sent_count = report.seq, self.sent_count + 1
             self._changed.notify_all()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import time
 from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
 
@@ -48,6 +47,7 @@ class Reporter:
         say: Callable[..., None],
     ) -> None:
         self._board, self._settings, self._say = board, settings, say
+        self._system = board.system
         self._identity, self._incarnation = identity, incarnation
         self._publisher, self._orders = publisher, orders
         self._next_seq = 0
@@ -93,11 +93,11 @@ class Reporter:
             unheard = self._keep_ahead(s)
             report = self._draft(s)
             news = self.last is None or unheard or contents.news(report) != contents.news(self.last)
-            if news or time.monotonic() >= self._due_at():
+            if news or self._system.monotonic() >= self._due_at():
                 self._send(report, urgent=contents.is_urgent(s, report), repeated=not news)
             elif (taken := self._publisher.taken) and contents.is_unheard(s, *taken):
                 self._publisher.offer_second(taken[0])
-            return self._due_at() - time.monotonic()
+            return self._due_at() - self._system.monotonic()
 
     def flush(self, seconds: float) -> None:
         """Sends what is news, and waits at most so long until the newest report is sent."""
@@ -122,7 +122,7 @@ class Reporter:
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:
         self._next_seq += 1
-        self.last, self._sent_at = report, time.monotonic()
+        self.last, self._sent_at = report, self._system.monotonic()
         self._board.cadence_seconds = report.next_report_within_ms / 1000
         self._publisher.offer(report, urgent=urgent, repeated=repeated)
         if report.cause != "heartbeat":
@@ -154,7 +154,7 @@ class Reporter:
             availability_zone=self._identity.availability_zone,
             incarnation=self._incarnation,
             seq=self._next_seq,
-            observed_at_ms=int(time.time() * 1000),
+            observed_at_ms=int(self._system.time() * 1000),
             next_report_within_ms=int(within * 1000),
             cause="heartbeat",
             pacemaker=Pacemaker(
@@ -190,7 +190,7 @@ class Reporter:
 
     def lasts_seconds(self) -> dict[str, float]:
         """For how long each state has been what it is: `pacemaker`, `quorum` and `health`."""
-        now = time.monotonic()
+        now = self._system.monotonic()
         with self._board.changed:
             return {key: round(now - at, 1) for key, (_value, at) in self._since.items()}
 

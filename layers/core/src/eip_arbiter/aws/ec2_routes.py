@@ -8,8 +8,8 @@ A route is changed only where its table's tags declare it for this address.
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from eip_arbiter.aws.ec2_calls import listed, once, refused
@@ -32,10 +32,21 @@ NO_ROUTE = ("InvalidParameterValue", "InvalidRoute.NotFound")
 class Ec2Routes:
     """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`.
 
-    `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`.
+    `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`. The simulation replaces
+    `monotonic`, `sleep` and `new_pool` to run the calls in virtual time.
     """
 
-    def __init__(self, client: EC2Client, looks: EC2Client, *, stack: str = "") -> None:
+    def __init__(
+        self,
+        client: EC2Client,
+        looks: EC2Client,
+        *,
+        stack: str = "",
+        monotonic: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], None] = time.sleep,
+        new_pool: Callable[[int], Executor] = ThreadPoolExecutor,
+    ) -> None:
+        self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
         self._client, self._looks, self._stack = client, looks, stack
 
     name = KIND
@@ -62,7 +73,7 @@ class Ec2Routes:
         Raises:
             MoveFailedError: names each table that does not lead there; the others do.
         """
-        place, ends = Place.of(allocation_id), time.monotonic() + EC2_CALL_MS / 1000
+        place, ends = Place.of(allocation_id), self._monotonic() + EC2_CALL_MS / 1000
         try:
             elsewhere = self._elsewhere(place, interface_id)
             left, make = elsewhere if told else place.tables, True
@@ -81,7 +92,7 @@ class Ec2Routes:
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """One DescribeRouteTables, which may lag behind a change."""
-        time.sleep(after_ms / 1000)
+        self._sleep(after_ms / 1000)
         place = Place.of(allocation_id)
         return where(place, self._seen(place))
 
@@ -93,7 +104,7 @@ class Ec2Routes:
             route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
             return refused(self._client.replace_route, **route)
 
-        with ThreadPoolExecutor(min(len(place.tables), SIDE_BY_SIDE)) as pool:
+        with self._new_pool(min(len(place.tables), SIDE_BY_SIDE)) as pool:
             codes = dict(zip(place.tables, pool.map(refusal, place.tables), strict=True))
         of_all = next((code for code in codes.values() if code in THROTTLED), None)
         return of_all or next((f"{code} ({table})" for table, code in codes.items() if code), None)
@@ -168,11 +179,11 @@ class Ec2Routes:
         Raises:
             MoveFailedError: one for all that failed, or there was no time left for a call.
         """
-        if not _has_time(ends):
+        if not self._has_time(ends):
             # As before a call for an Elastic IP: an invocation that stalled must not act late.
             text = "the look at the route tables left no time for the change"
             raise MoveFailedError("DeadlineTooNear", text, refused=True)
-        with ThreadPoolExecutor(min(len(tables), SIDE_BY_SIDE)) as pool:
+        with self._new_pool(min(len(tables), SIDE_BY_SIDE)) as pool:
             errors = pool.map(lambda t: self._lead(place, t, interface_id, ends, make), tables)
             answers = zip(tables, errors, strict=True)
             failed = {table: error for table, error in answers if error}
@@ -190,7 +201,7 @@ class Ec2Routes:
         try:
             once(self._client.replace_route, **route)
         except MoveFailedError as error:
-            if error.code not in NO_ROUTE or not make or not _has_time(ends):
+            if error.code not in NO_ROUTE or not make or not self._has_time(ends):
                 return error
             try:
                 once(self._client.create_route, **route)
@@ -198,10 +209,9 @@ class Ec2Routes:
                 return second
         return None
 
-
-def _has_time(ends: float) -> bool:
-    """Whether one more call would end by then."""
-    return time.monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= ends
+    def _has_time(self, ends: float) -> bool:
+        """Return True if one more call would finish by `ends`."""
+        return self._monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= ends
 
 
 def _unfinished(place: Place, failed: Mapping[str, MoveFailedError]) -> MoveFailedError:

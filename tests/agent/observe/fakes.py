@@ -1,0 +1,34 @@
+"""Fakes of the sources that the agent polls."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+from eip_agent.calls.commands import Ended
+from eip_agent.calls.system import System
+from eip_agent.observe.sources import Sources
+
+
+class FakeCommands(System):
+    """A system on which a function answers every command."""
+
+    def __init__(self, respond: Callable[[Sequence[str]], Ended]) -> None:
+        self._respond = respond
+
+    def run(
+        self,
+        command: Sequence[str],
+        timeout_seconds: float,  # noqa: ARG002 - the fake responds immediately
+        environment: Mapping[str, str] | None = None,  # noqa: ARG002
+    ) -> Ended:
+        return self._respond(command)
+
+
+def fake_sources(**given: Any) -> Sources:
+    """Return the given sources, a controller that never exits, and None for the others."""
+    defaults: dict[str, Any] = {field.name: None for field in dataclasses.fields(Sources)}
+    defaults["controller"] = SimpleNamespace(remember=lambda: None, has_ended=lambda: False)
+    return Sources(**defaults | given)
