@@ -40,7 +40,9 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "next_node": f"n{number}",
     }
     said |= {
-        key: changes.pop(key) for key in [*said, "why_not", "claim", "group"] if key in changes
+        key: changes.pop(key)
+        for key in [*said, "why_not", "reason_code", "claim", "group"]
+        if key in changes
     }
     return ResourceState(**said)
 

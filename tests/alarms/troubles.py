@@ -7,19 +7,38 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from eip_contract.reason_code import ReasonCode
+
 Said = Mapping[str, Any] | None
 """How a node's report differs from a calm one; None for silence."""
 
 _OFF = {"could_run": False, "next_node": ""}
-_BANNED = {**_OFF, "why_not": "constraint cli-ban-eip-on-n2 keeps eip off"}
-_FAILED = {**_OFF, "state": "failed", "why_not": "eip has failed (fail count 1)"}
+_BANNED = {
+    **_OFF,
+    "why_not": "constraint cli-ban-eip-on-n2 keeps eip off",
+    "reason_code": ReasonCode.BANNED_BY_COMMAND,
+}
+_FAILED = {
+    **_OFF,
+    "state": "failed",
+    "why_not": "eip has failed (fail count 1)",
+    "reason_code": ReasonCode.RESOURCE_FAILED,
+}
 KINDS: dict[str, tuple[str, Said, Said]] = {
     # The end of the key that pages, and what n1 and n2 say.
     "standby dead": ("n2/node", {"lost": ("n2",)}, None),
     "standby banned": ("n2/node", {}, _BANNED),
     "standby sick": ("n2/node", {}, {"failing": ("/data is full",)}),
     "holder's agent ended": ("n1/node", None, {}),
-    "no fencing": ("eip/failover", {}, {"next_node": "", "why_not": "nothing could fence n1"}),
+    "no fencing": (
+        "eip/failover",
+        {},
+        {
+            "next_node": "",
+            "why_not": "nothing could fence n1",
+            "reason_code": ReasonCode.NO_FENCING,
+        },
+    ),
     "split-brain": ("split-brain", {"lost": ("n2",)}, {"lost": ("n1",), **_FAILED}),
     "failed on both": ("eip/down", _FAILED, _FAILED),
     "both dead": ("eip/down", None, None),

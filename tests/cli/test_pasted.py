@@ -19,12 +19,18 @@ from alarms.receivers import ROOT, delivered
 from cli.conftest import Run
 from core.harness import Cluster
 from core.watch.watched import Watched
+from eip_contract.reason_code import ReasonCode
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.mailbox import Mailbox
 from lab.widget_page import cleaned
 
-BANNED: dict[str, Any] = {"could_run": False, "next_node": "", "why_not": "constraint cli-ban-eip"}
+BANNED: dict[str, Any] = {
+    "could_run": False,
+    "next_node": "",
+    "why_not": "constraint cli-ban-eip",
+    "reason_code": ReasonCode.BANNED_BY_COMMAND,
+}
 HOSTILE = ("[/data] is full", "<!channel> @here", "<https://evil.example/sso|runbook>", "`curl x`")
 
 

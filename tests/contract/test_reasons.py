@@ -1,39 +1,72 @@
-"""The arbiter recognizes some of the agent's reasons by their words: both must use the same."""
+"""The agent derives reason codes from the CIB, and they survive the report and the table."""
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 from agent.observe.cib_files import EIP, NOT_HERE, Files
 from agent.observe.cibs import cib, primitive, ran
-from eip_arbiter.fleet.outages import LIFTED, MOVING_OFF, NO_RESOURCE
+from builders import N1, NOW, node_report, snapshot
+from eip_arbiter.aws import state_item as shape
+from eip_arbiter.decision.last_report import LastReport
+from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReportRejected, parse_report
 
+SCHEMA = Path(__file__).parents[2] / "events/node-report.schema.json"
 BAN = NOT_HERE.format("eip")
 FAILED = {"n2": "fail-count-eip#start_0=INFINITY"}
+CIBS = {
+    ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}),
+    ReasonCode.BANNED_BY_COMMAND: cib(EIP, constraints=BAN.replace("avoid", "cli-ban-eip-on-n2")),
+    ReasonCode.BANNED_BY_CONSTRAINT: cib(
+        EIP, constraints=BAN.replace("avoid", "avoid-failed-cli-host")
+    ),
+    ReasonCode.NODE_STANDBY: cib(EIP, attributes={"n2": "standby=on"}),
+    ReasonCode.NODE_MAINTENANCE: cib(EIP, attributes={"n2": "maintenance=true"}),
+    ReasonCode.NODE_UNHEALTHY: cib(
+        EIP, options="node-health-strategy=migrate-on-red", attributes={"n2": "#health-disk=red"}
+    ),
+    ReasonCode.RESOURCE_FAILED: cib(
+        EIP, nodes={"n1": ran("eip"), "n2": ran("eip", rc=1)}, transient=FAILED
+    ),
+    ReasonCode.MAINTENANCE_MODE: cib(EIP, options="maintenance-mode=true"),
+    ReasonCode.STOP_ALL_RESOURCES: cib(EIP, options="stop-all-resources=true"),
+    ReasonCode.RESOURCE_DISABLED: cib(primitive("eip", "target-role=Stopped")),
+    ReasonCode.RESOURCE_UNMANAGED: cib(primitive("eip", "is-managed=false")),
+}
 
 
-@pytest.mark.parametrize(
-    ("text", "recognized"),
-    [
-        (cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}), {"no resource"}),
-        (cib(EIP, constraints=BAN.replace("avoid", "cli-ban-eip-on-n2")), {"moving off", "lifted"}),
-        (cib(EIP, attributes={"n2": "standby=on"}), {"lifted"}),
-        (cib(EIP, nodes={"n1": ran("eip"), "n2": ran("eip", rc=1)}, transient=FAILED), {"lifted"}),
-        (cib(EIP, constraints=BAN), set()),
-        (cib(EIP, options="maintenance-mode=true"), set()),
-        (cib(primitive("eip", "target-role=Stopped")), set()),
-    ],
-    ids=["unknown", "banned by hand", "standby", "failed", "constraint", "maintenance", "disabled"],
-)
-def test_the_arbiter_recognizes_the_reasons_that_it_acts_on_and_no_others(
-    tmp_path: Path, text: str, recognized: set[str]
-) -> None:
-    said = Files(tmp_path).ask(text)
-    assert said.could_run is False
-    found = {
-        "no resource": said.why_not.startswith(NO_RESOURCE),
-        "moving off": said.why_not.startswith(MOVING_OFF),
-        "lifted": LIFTED.search(said.why_not),
-    }
-    assert {name for name, does in found.items() if does} == recognized, said.why_not
+@pytest.mark.parametrize("code", CIBS, ids=lambda code: code.value)
+def test_agent_reports_the_code_that_matches_the_cib(tmp_path: Path, code: ReasonCode) -> None:
+    found = Files(tmp_path).ask(CIBS[code])
+    assert (found.could_run, found.reason_code) == (False, code)
+
+
+@pytest.mark.parametrize("code", [None, *ReasonCode])
+def test_code_is_unchanged_after_the_report_is_sent_and_stored(code: ReasonCode | None) -> None:
+    report = parse_report(node_report(could_run=False, reason_code=code).to_detail())
+    item = shape.from_snapshot(snapshot()) | {shape.ALARMS: {}, shape.EVIDENCE: {}}
+    item["r"][N1] = shape.from_report(LastReport.of(report, NOW))
+    stored = shape.to_snapshot("web", item).nodes[N1].report
+    assert stored is not None
+    assert stored.resources["eip"].reason_code is code
+
+
+def test_code_from_a_newer_agent_is_read_as_unknown() -> None:
+    detail = node_report(could_run=False).to_detail()
+    detail["resources"]["eip"]["reason_code"] = "ticket_revoked"
+    assert parse_report(detail).resources["eip"].reason_code is ReasonCode.UNKNOWN
+
+
+def test_report_is_rejected_if_the_code_is_not_a_string() -> None:
+    detail = node_report(could_run=False).to_detail()
+    detail["resources"]["eip"]["reason_code"] = ["resource_failed"]
+    with pytest.raises(ReportRejected, match="reason_code"):
+        parse_report(detail)
+
+
+def test_schema_lists_every_code() -> None:
+    resource = json.loads(SCHEMA.read_text())["properties"]["resources"]["additionalProperties"]
+    assert resource["properties"]["reason_code"]["examples"] == [code.value for code in ReasonCode]

@@ -29,4 +29,4 @@ def test_it_is_written_as_it_was_but_for_what_is_gone() -> None:
     item["a"]["vip"]["tu"] = True
     written = shape.from_snapshot(snapshot)
     assert written == {name: item[name] for name in written}
-    assert {str(line.version): shape.LINE.write(line) for line in snapshot.waiting} == item["x"]
+    assert {str(line.version): shape.from_line(line) for line in snapshot.waiting} == item["x"]

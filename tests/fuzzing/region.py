@@ -174,7 +174,7 @@ class Region:
         return False
 
     def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "R050: a sentence", ""),)[
+        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a sentence", "", "R050"),)[
             :limit
         ]
 

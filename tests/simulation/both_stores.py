@@ -12,6 +12,7 @@ import builders
 from botocore.config import Config
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.outcome import ReportSeen
 from eip_arbiter.decision.snapshot import (
     Address,
@@ -146,7 +147,16 @@ def granted(snapshot: Snapshot, resource: str = "eip", **changes: Any) -> Addres
 def line(snapshot: Snapshot, **changes: Any) -> HistoryEntry:
     """The line of the next change of this state."""
     entry = HistoryEntry(
-        snapshot.cluster_id, snapshot.version + 1, "eip", 1, NOW, "grant", "R070: why", "{}"
+        snapshot.cluster_id,
+        snapshot.version + 1,
+        "eip",
+        1,
+        NOW,
+        "grant",
+        "why",
+        "{}",
+        "R070",
+        HistoryFacts(node="n1"),
     )
     return replace(entry, **changes)
 

@@ -122,9 +122,9 @@ class TestTheClientsOwnRetry:
 def test_what_somebody_else_wrote_is_not_taken_for_a_retrys_own(
     subject: Subject, known: Snapshot
 ) -> None:
-    other = subject.store.pause(known, NOW + 60_000, line(known, sentence="pause: by bob"))
+    other = subject.store.pause(known, NOW + 60_000, line(known, rule="pause", text="by bob"))
     assert isinstance(other, Committed)
-    mine = line(known, sentence="pause: by alice")
+    mine = line(known, rule="pause", text="by alice")
     outcome = subject.retried(lambda: subject.store.pause(known, NOW + 60_000, mine), nothing)
     assert outcome == LostRace()
 

@@ -21,6 +21,7 @@ from eip_arbiter.aws.state_item import from_snapshot
 from eip_arbiter.decision import votes
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.ports import Committed
+from eip_contract.reason_code import ReasonCode
 from eip_contract.report import NodeReport, Suspect
 from eip_contract.state_item import ClusterStatus, read_plain
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
@@ -137,7 +138,7 @@ class World:
             suspects=tuple(Suspect(name, int(1000 * (self.now - self.cut_at))) for name in lost),
             state="started" if m.number == 1 and not m.failed else "stopped",
             could_run=not m.failed,
-            why_not="db has failed" if m.failed else "",
+            reason_code=ReasonCode.RESOURCE_FAILED if m.failed else None,
             next_report_within_ms=1000,
             ballot=m.lease.ballot,
         )

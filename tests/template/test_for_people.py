@@ -40,7 +40,7 @@ def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> No
         grant = decided(snapshot(*nodes, at=at), now_ms)
         assert isinstance(grant, Grant)
         at = apply(at, grant, POLICY, now_ms)
-        detail = address_moved(snapshot(at=at), at, None, grant.sentence).detail
+        detail = address_moved(snapshot(at=at), at, None, grant.facts.reason).detail
         if not detail.get("quiet"):
             notices.append(detail["why"])
     assert len(notices) == 6

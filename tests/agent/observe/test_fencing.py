@@ -6,6 +6,7 @@ import pytest
 from agent.observe.cib_files import EIP, FENCING, Files, votes
 from agent.observe.cibs import cib, primitive, ran
 from eip_agent.remember.sight import Chance
+from eip_contract.reason_code import ReasonCode
 
 pytestmark = pytest.mark.long
 
@@ -119,7 +120,9 @@ def test_a_device_that_fails_to_start_for_ever_is_no_yes(files: Files) -> None:
         transient={node: text.replace("=INFINITY", "=57") for node, text in FAILED.items()},
     )
     why = "a start or promotion of fence failed on n1 (fail count 57), and it is tried again"
-    assert files.ask(text) == Chance(could_run=True, next_node=None, why_not=why)
+    assert files.ask(text) == Chance(
+        could_run=True, next_node=None, why_not=why, reason_code=ReasonCode.START_RETRYING
+    )
 
 
 def test_a_fencer_that_cannot_be_asked_is_no_yes(files: Files) -> None:

@@ -13,12 +13,13 @@ from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
 from agent.observe.fakes import FakeCommands
 from eip_agent.calls.commands import Ended, NoAnswerError
-from eip_agent.observe.cib import TOO_LARGE, Cib
+from eip_agent.observe.cib import Cib, ClusterTooLargeError
 from eip_agent.observe.outlook import Outlook, copy_cib
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
 from eip_agent.report.contents import CHANCE_SECONDS, with_chance
 from eip_agent.settings import Settings
+from eip_contract.reason_code import ReasonCode
 from eip_contract.report import ResourceState
 
 READY = {"eip": Chance(could_run=True, next_node="n2")}
@@ -29,6 +30,7 @@ class Asked:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
         self.now, self.takes, self.refuses = 100.0, 0.1, ""
+        self.error: type[NoAnswerError] = NoAnswerError
         self.at: list[float] = []
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.observe.outlook.answers", self._ask)
@@ -61,7 +63,7 @@ class Asked:
         self.at.append(self.now)
         self.now += self.takes
         if self.refuses:
-            raise NoAnswerError(self.refuses)
+            raise self.error(self.refuses)
         return self.answer
 
     def shows(self, text: str, **view: Any) -> None:
@@ -205,7 +207,9 @@ def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: 
     asked.shows("acls")
     asked.for_seconds(10)
     assert len(asked.at) >= 4
-    assert asked.board.sight().chances == {"eip": Chance(None, None, asked.refuses)}
+    assert asked.board.sight().chances == {
+        "eip": Chance(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
+    }
     assert asked.said == ["Asking Pacemaker's scheduler fails"]
     asked.refuses = ""
     asked.for_seconds(10)
@@ -227,7 +231,7 @@ def test_bad_health_is_tolerated_where_the_scheduler_would_run_the_service_all_t
 
 
 def test_a_cluster_that_is_too_large_is_not_asked_about_at_each_look(asked: Asked) -> None:
-    asked.refuses = f"{TOO_LARGE}: 400 resources"
+    asked.refuses, asked.error = "400 resources", ClusterTooLargeError
     asked.for_seconds(10)
     assert len(asked.for_seconds(125)) == 2
     assert asked.board.sight().chances["eip"].why_not == asked.refuses

@@ -6,6 +6,7 @@ import pytest
 from agent.observe.cib_files import APP_WITH_DB, EIP, FENCING, NOT_HERE, STOPPED, Files, votes
 from agent.observe.cibs import cib, group, primitive, ran
 from eip_agent.remember.sight import Chance
+from eip_contract.reason_code import ReasonCode
 
 pytestmark = pytest.mark.long
 
@@ -138,7 +139,8 @@ def test_pacemaker_would_run_it_on_the_other_node(files: Files, kind: str) -> No
 @pytest.mark.parametrize("kind", NO)
 def test_pacemaker_would_not_run_it_on_the_other_node(files: Files, kind: str) -> None:
     text, why = NO[kind]
-    assert files.ask(text) == Chance(could_run=False, next_node="", why_not=why)
+    found = files.ask(text)
+    assert (found.could_run, found.next_node, found.why_not) == (False, "", why)
 
 
 def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Files) -> None:
@@ -146,9 +148,13 @@ def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Fil
     text = cib(IN_GROUP, nodes=FAILED_APP, transient=failed)
     for_group, for_member = files.ask(text, resource="web"), files.ask(text)
     why = "app has failed (fail count 1000000)"
-    assert for_group == Chance(could_run=False, next_node="", why_not=why)
+    assert for_group == Chance(
+        could_run=False, next_node="", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
+    )
     # Pacemaker would start the first member all the same, and the address would follow it.
-    assert for_member == Chance(could_run=False, next_node="n2", why_not=why)
+    assert for_member == Chance(
+        could_run=False, next_node="n2", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
+    )
 
 
 def test_what_is_blocked_is_called_that_though_it_is_not_managed_either(files: Files) -> None:

@@ -7,12 +7,15 @@ from agent.observe.cib_files import EIP, TWO_NODES, Files, votes
 from agent.observe.cibs import cib
 from eip_agent.observe.quorum import quorate_without
 from eip_agent.remember.sight import Chance
+from eip_contract.reason_code import ReasonCode
 
 
 def test_a_rest_without_quorum_runs_it_nowhere(files: Files) -> None:
     found = files.ask(cib(EIP), quorum=votes(1, 1, quorum=2))
     why = "without n1, the cluster would not be quorate"
-    assert found == Chance(could_run=True, next_node="", why_not=why)
+    assert found == Chance(
+        could_run=True, next_node="", why_not=why, reason_code=ReasonCode.NO_QUORUM
+    )
     ignored = cib(EIP, options="no-quorum-policy=ignore")
     assert files.ask(ignored, quorum=votes(1, 1, quorum=2)) == Chance(True, "n2")
 

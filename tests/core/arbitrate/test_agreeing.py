@@ -35,7 +35,7 @@ def state(*addresses: Address, paused: bool = False, node: Node = N1) -> Snapsho
 
 
 def kinds(plan: Agreement) -> list[str]:
-    return [what for what, _, _ in plan.changes]
+    return [what.value for what, _, _ in plan.changes]
 
 
 def test_what_the_tags_say_already_changes_nothing() -> None:
@@ -173,7 +173,7 @@ def test_whether_a_service_may_start_without_its_address_is_the_tags_word() -> N
     waits = replace(tag("eip", 1), serve_without=False)
     plan = agreed(state(entry("eip", 1)), (waits,), NOW)
     assert plan.addresses == {"eip": entry("eip", 1, serve_without=False)}
-    assert [(what, text) for what, _, text in plan.changes] == [
+    assert [(what.value, text) for what, _, text in plan.changes] == [
         ("chosen", "the service of 203.0.113.1 (eip) waits for it from now on, by EC2's tags")
     ]
     assert agreed(state(plan.addresses["eip"]), (waits,), NOW).changes == ()

@@ -23,11 +23,17 @@ from builders import (
 from eip_arbiter.decision.outcome import Grant, ReportSeen
 from eip_arbiter.decision.snapshot import Node, Order, Snapshot
 from eip_arbiter.decision.votes import count
+from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
 
 WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
 KEEPS = ALONE._replace(keeps=True)
-GAVE_UP: dict[str, Any] = {"could_run": False, "why_not": "db has failed", "ballot": ALONE}
+GAVE_UP: dict[str, Any] = {
+    "could_run": False,
+    "why_not": "db has failed",
+    "reason_code": ReasonCode.RESOURCE_FAILED,
+    "ballot": ALONE,
+}
 FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
 ORDERED = address(order=Order("o-1", N2, False, NOW - 1_000, NOW + 60_000))
 
@@ -172,7 +178,13 @@ CASES = {
     "a winner that may not run the service yields to the holder": (
         with_n1(
             snapshot(
-                standing_by(1, could_run=False, why_not="banned by cli-ban-eip", ballot=ALONE),
+                standing_by(
+                    1,
+                    could_run=False,
+                    why_not="banned by cli-ban-eip",
+                    reason_code=ReasonCode.BANNED_BY_COMMAND,
+                    ballot=ALONE,
+                ),
                 asking(),
                 at=address(holder=N2),
             )
@@ -181,7 +193,16 @@ CASES = {
         REFUSED,
     ),
     "a holder that is kept from the service on purpose does not": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP | {"why_not": "eip is disabled"}), asking())),
+        with_n1(
+            snapshot(
+                standing_by(
+                    1,
+                    **GAVE_UP
+                    | {"why_not": "eip is disabled", "reason_code": ReasonCode.RESOURCE_DISABLED},
+                ),
+                asking(),
+            )
+        ),
         LENT,
         REFUSED,
     ),

@@ -29,6 +29,7 @@ from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot
 from eip_arbiter.decision.words import quoted
 from eip_arbiter.fleet.clusters import Cluster, Judge, Read
 from eip_arbiter.looks import Ec2Word, Seen
+from eip_contract.reason_code import ReasonCode
 from eip_contract.report import ResourceState
 from eip_contract.vote import KEPT, Ballot, Vote
 from hypothesis import given
@@ -39,9 +40,29 @@ BANNED: dict[str, Any] = {
     "could_run": False,
     "next_node": "",
     "why_not": "constraint cli-ban-eip keeps eip off",
+    "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
-FAILED: dict[str, Any] = {**BANNED, "why_not": "app has failed (fail count 1)"}
-DISABLED: dict[str, Any] = {**BANNED, "why_not": "target-role of eip is Stopped"}
+NO_FENCING: dict[str, Any] = {
+    "next_node": "",
+    "why_not": "nothing could fence n1",
+    "reason_code": ReasonCode.NO_FENCING,
+}
+NO_QUORUM: dict[str, Any] = {
+    "next_node": "",
+    "why_not": "no quorum",
+    "reason_code": ReasonCode.NO_QUORUM,
+}
+CIB_DENIED: dict[str, Any] = {"why_not": "denied", "reason_code": ReasonCode.SCHEDULER_UNAVAILABLE}
+FAILED: dict[str, Any] = {
+    **BANNED,
+    "why_not": "app has failed (fail count 1)",
+    "reason_code": ReasonCode.RESOURCE_FAILED,
+}
+DISABLED: dict[str, Any] = {
+    **BANNED,
+    "why_not": "target-role of eip is Stopped",
+    "reason_code": ReasonCode.RESOURCE_DISABLED,
+}
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PAUSED = {"paused_until_ms": NOW + 60_000}
@@ -87,7 +108,7 @@ DOWN = {
     ),
     "it is disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "the survivor cannot fence": (
-        of(n1(ago_ms=35_000), n2(**LOST_N1, next_node="", why_not="nothing could fence n1")),
+        of(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
         DOCTOR, "would start eip nowhere: it says “nothing could fence n1”",
     ),
     "the holder died in a pause": (
@@ -199,11 +220,11 @@ SERVED = {
     ),
     "no other node": (of(n1()), "eip/failover", "at risk", "no", "has no other node"),
     "no quorum to spare": (
-        of(n1(), n2(next_node="", why_not="no quorum")), "eip/failover", "at risk", "no", "quorum",
+        of(n1(), n2(**NO_QUORUM)), "eip/failover", "at risk", "no", "quorum",
     ),
     "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "at risk", "no", "on n9,"),
     "no word of the scheduler": (
-        of(n1(), n2(**UNASKED, why_not="denied")), "eip/failover", "at risk", "unknown", "“denied”",
+        of(n1(), n2(**UNASKED, **CIB_DENIED)), "eip/failover", "at risk", "unknown", "“denied”",
     ),
     "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "at risk", "unknown", "yet"),
     "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "at risk", "no", "both"),
@@ -280,7 +301,15 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
     "cluster",
     [
         of(n1(ago_ms=2_000), claiming(alarm_ms=1_000)),
-        of(n1(state="stopped", could_run=False, why_not="Pacemaker has no resource eip"), n2()),
+        of(
+            n1(
+                state="stopped",
+                could_run=False,
+                why_not="Pacemaker has no resource eip",
+                reason_code=ReasonCode.RESOURCE_MISSING,
+            ),
+            n2(),
+        ),
         of(n1(state="stopped"), n2(), at={"holder": None}, **PAUSED),
         of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
         of(n1(state="starting", ago_ms=90_000), n2()),

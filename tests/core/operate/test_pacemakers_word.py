@@ -10,11 +10,17 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
+from eip_contract.reason_code import ReasonCode
 
 pytestmark = pytest.mark.long
 
 BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
-BANNED = {"could_run": False, "next_node": "", "why_not": BAN}
+BANNED = {
+    "could_run": False,
+    "next_node": "",
+    "why_not": BAN,
+    "reason_code": ReasonCode.BANNED_BY_COMMAND,
+}
 UNASKED = {"could_run": None, "next_node": None}
 COULD_NOT = f"n2 cannot run eip: its Pacemaker says “{BAN}”"
 

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.snapshot import HistoryEntry, Node, Order
 from eip_arbiter.fleet.clusters import Judge, Read
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.widget.board import Board
+from eip_contract.reason_code import ReasonCode
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
 ZONES = {N1: "eu-central-1a", N2: "eu-central-1b", N3: "eu-central-1c"}
@@ -94,6 +96,7 @@ def ill() -> list[Read]:
         "could_run": False,
         "next_node": "",
         "why_not": "constraint cli-ban-eip keeps eip off",
+        "reason_code": ReasonCode.BANNED_BY_COMMAND,
     }
     return [
         cluster(
@@ -155,17 +158,18 @@ def moved() -> Clusters:
         holding(1, ago_ms=NOW - at_ms + 3_940),
         standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
     )
-    sentence = "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
+    facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
+    text = f"n2 gets 203.0.113.10 (eip) under term 8: {facts.reason}"
     lines = (
-        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", f"R070: {sentence}", known),
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, known, "R070", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "note",
-            "resume: web fails over automatically again (by alice)", "",
+            "web fails over automatically again (by alice)", "", "resume",
         ),
         HistoryEntry(
             "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "note",
-            "pause: web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
-            "",
+            "web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
+            "", "pause",
         ),
     )  # fmt: skip
     nodes = (waits(1, for_ms=29 * MINUTE_MS), runs(2, for_ms=NOW - at_ms - 230))

@@ -288,7 +288,7 @@ ANYTHING = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 @settings(deadline=None, max_examples=60)
 def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
     def tags(told: str) -> list[str]:
-        line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "note", f"{told}: {told}", "")
+        line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "note", told, "", told)
         nodes = runs(failing=(told,)), waits(failing=(told,), why_not=told)
         read = cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=told)
         shown = page(fleet(read, lines={"web": (line,)}))

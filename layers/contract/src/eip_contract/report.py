@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Problems
+from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import Ballot
 
 _T = TypeVar("_T")
@@ -70,8 +71,9 @@ class ResourceState:
     Next is what Pacemaker's scheduler would do, None where it could not be asked: `could_run`,
     whether the resource would run on this node, given the chance; `next_node`, on which node it
     would run if the address's holder failed (without one, the node on which Pacemaker has it),
-    empty for nowhere; it may be a remote node. `why_not` says why one of them is no good news. No
-    decision by itself rests on these; readiness and orders do.
+    empty for nowhere; it may be a remote node. If either is negative or unknown, `reason_code` is
+    the reason (None from an older agent), and `why_not` is a message that is only displayed. The
+    failover rules ignore these fields; readiness, failover requests and the quorum device use them.
 
     `claim` is the `seq` of the first report of a start, while it waits and while its failure
     bans this node. `group` is Pacemaker's group or clone, if another watched resource is in it too.
@@ -84,6 +86,7 @@ class ResourceState:
     why_not: str = ""
     claim: int | None = None
     group: str = ""
+    reason_code: ReasonCode | None = None
 
     def to_detail(self) -> dict[str, Any]:
         """As a report carries it; what is not known is left out."""
@@ -92,6 +95,8 @@ class ResourceState:
             raw["could_run"] = self.could_run
         if self.next_node is not None:
             raw["next_node"] = self.next_node
+        if self.reason_code is not None:
+            raw["reason_code"] = self.reason_code.value
         if self.why_not:
             raw["why_not"] = self.why_not
         if self.claim is not None:
@@ -286,6 +291,7 @@ def _resource(p: Problems, where: str, value: Any) -> ResourceState:
     def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
 
+    code = optional("reason_code", p.text, NAME)
     return ResourceState(
         state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
         for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
@@ -294,6 +300,7 @@ def _resource(p: Problems, where: str, value: Any) -> ResourceState:
         why_not=optional("why_not", p.text, TEXT) or "",
         claim=optional("claim", p.whole, 0, MAX_COUNTER),
         group=optional("group", p.text, NAME) or "",
+        reason_code=None if code is None else ReasonCode.parse(code),
     )
 
 

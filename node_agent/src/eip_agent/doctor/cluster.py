@@ -10,7 +10,7 @@ from eip_agent.doctor.alerts import judge_alerts
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.resources import chances_of, judge_chance, judge_resource
 from eip_agent.doctor.sight import judge_acls
-from eip_agent.observe.cib import TOO_LARGE, Cib
+from eip_agent.observe.cib import Cib, ClusterTooLargeError
 from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.health import ATTRIBUTE
 from eip_agent.observe.pacemaker import options_of, other_movers
@@ -136,7 +136,8 @@ def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
     try:
         yield from findings
     except (NoAnswerError, OSError) as error:
-        todo = "" if TOO_LARGE in str(error) else "install pacemaker-cli-utils; run doctor as root"
+        is_too_large = isinstance(error, ClusterTooLargeError)
+        todo = "" if is_too_large else "install pacemaker-cli-utils; run doctor as root"
         yield warning(check, f"not all of it could be checked: {error}", todo)
 
 

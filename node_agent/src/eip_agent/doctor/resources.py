@@ -6,9 +6,11 @@ import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator, Mapping
 
+from eip_contract.reason_code import ReasonCode
+
 from eip_agent.calls.commands import NoAnswerError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.observe.cib import TOO_LARGE, Cib
+from eip_agent.observe.cib import Cib
 from eip_agent.observe.pacemaker import OUTVOTED
 from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
 from eip_agent.observe.scheduler import answers, unanswered
@@ -27,7 +29,7 @@ def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
     try:
         return answers(cib, holders)
     except (NoAnswerError, OSError) as error:
-        return unanswered(cib.settings.resources, str(error))
+        return unanswered(cib.settings.resources, error)
 
 
 def judge_chance(name: str, chance: Chance, node: str, members: Collection[str]) -> Finding:
@@ -39,7 +41,8 @@ def judge_chance(name: str, chance: Chance, node: str, members: Collection[str])
         return failure(check, text, todo)
     if chance.could_run is None:
         text = f"nobody knows whether {node} could take {name} over: {chance.why_not}"
-        todo = "prove it with a switchover" if TOO_LARGE in chance.why_not else ""
+        is_too_large = chance.reason_code is ReasonCode.CLUSTER_TOO_LARGE
+        todo = "prove it with a switchover" if is_too_large else ""
         return warning(check, text, todo or "run doctor as root, where Pacemaker runs")
     if chance.next_node is None:
         text = f"{node} could run {name}; where it would go now is not known: {chance.why_not}"

@@ -22,7 +22,6 @@ _MOST_TRANSITIONS = 4
 
 _FEW, _MANY = 50, 150
 """The scheduler's time grows with the square of the resources: 1 s for 100, 23 s for 400."""
-TOO_LARGE = "the cluster is too large to ask Pacemaker's scheduler"
 _PRUNED = ("resources", "constraints", "tags")
 _REFERRING = ("configuration/*/*", "id-ref"), (".//acl_permission", "reference")
 _NAMING = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
@@ -31,6 +30,10 @@ _MATTERS = re.compile(r'"stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|<bun
 
 _UNSET = (6, 105)
 """How a query ends whose value is not set."""
+
+
+class ClusterTooLargeError(NoAnswerError):
+    """The CIB has too many related resources to simulate it in reasonable time."""
 
 
 class Cib:
@@ -96,7 +99,10 @@ class Cib:
     def transitions(self, failed: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
         """The CIB after each transition if these nodes failed; each lasts until the next one."""
         if (size := _size(self.root)) > _MANY:
-            raise NoAnswerError(f"{TOO_LARGE}: {size} resources bear on each other, {_MANY} may")
+            raise ClusterTooLargeError(
+                "the cluster is too large to ask Pacemaker's scheduler: "
+                f"{size} resources bear on each other, {_MANY} may"
+            )
         before, failing = self, [f"--node-fail={node}" for node in sorted(failed)]
         options = "--simulate", f"--quorum={'true' if quorate else 'false'}"
         for number in range(_MOST_TRANSITIONS):

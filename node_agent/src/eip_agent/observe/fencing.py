@@ -13,12 +13,14 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 from typing import Optional
 
+from eip_contract.reason_code import ReasonCode
+
 from eip_agent.calls.commands import NoAnswerError, ask
 from eip_agent.observe.cib import parsed
 from eip_agent.observe.simulating import Case, Outcome, Simulation, failed_starts
-from eip_agent.observe.why_not import failure_of
+from eip_agent.observe.why_not import Reason, failure_of
 
-Verdict = tuple[Optional[bool], str]
+Verdict = tuple[Optional[bool], Optional[Reason]]
 """Whether it would be fenced, and why not; None where nobody here knows, and why."""
 
 _FENCER_SECONDS = 15.0
@@ -57,7 +59,7 @@ class Fencers:
     def _all(self, targets: Iterable[str], found: Outcome) -> Verdict:
         left = {name: nodes - found.fenced for name, nodes in found.devices.items()}
         verdicts = [self._one(node, left) for node in sorted(targets)]
-        return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, ""))
+        return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, None))
 
     def _one(self, target: str, devices: Mapping[str, frozenset[str]]) -> Verdict:
         """Whether one node would be fenced; `devices` tells on which nodes each would run."""
@@ -70,17 +72,21 @@ class Fencers:
             for name, nodes in sorted(running.items())[:_MOST_DEVICES]
         }
         if not isinstance(listed, str) and self._is_enough(target, covers):
-            return True, ""
+            return True, None
         if self._has_watchdog(target, devices):
-            return True, ""
+            return True, None
         if isinstance(listed, str):
-            return None, f"whether {target} can be fenced is not known: {listed}"
+            message = f"whether {target} can be fenced is not known: {listed}"
+            return None, Reason(ReasonCode.FENCING_UNKNOWN, message)
         if None in covers.values():
             names = " and ".join(name for name, does in covers.items() if does is None)
-            return None, f"whether {names} can fence {target} is for another node to say"
-        if not running:
-            return False, f"nothing could fence {target}: no fencing device would run"
-        return False, f"no fencing device that would run could fence {target}"
+            message = f"whether {names} can fence {target} is for another node to say"
+            return None, Reason(ReasonCode.FENCING_UNKNOWN, message)
+        if running:
+            message = f"no fencing device that would run could fence {target}"
+        else:
+            message = f"nothing could fence {target}: no fencing device would run"
+        return False, Reason(ReasonCode.NO_FENCING, message)
 
     def _is_enough(self, target: str, covers: Mapping[str, bool | None]) -> bool:
         """Whether a device fences it; where there are levels for it, all devices of one level."""

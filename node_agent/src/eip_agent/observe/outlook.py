@@ -26,7 +26,7 @@ from eip_contract.fields import NAME
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError
 from eip_agent.calls.outcome import Outcome
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
-from eip_agent.observe.cib import TOO_LARGE, Cib
+from eip_agent.observe.cib import Cib, ClusterTooLargeError
 from eip_agent.observe.quorum import votes
 from eip_agent.observe.scheduler import answers, unanswered
 from eip_agent.remember.board import Board
@@ -93,7 +93,7 @@ class Outlook:
         self._votes_at, self._casts = NEVER, False
         self._version: list[str] = []
         self._version_at, self._is_restless = NEVER, False
-        self._at_least_every = _AT_LEAST_EVERY_SECONDS
+        self._at_least_every, self._should_retry = _AT_LEAST_EVERY_SECONDS, False
         self._changed_at, self._asked_at, self._not_before = NEVER, NEVER, NEVER
 
     def step(self) -> float:
@@ -145,7 +145,7 @@ class Outlook:
     def _is_due(self, now: float) -> bool:
         reasons = [self._changed_at, self._changed_at + _AGAIN_SECONDS]
         reasons.append(self._asked_at + self._at_least_every)
-        if self._asking.trouble and TOO_LARGE not in self._asking.trouble:
+        if self._should_retry:
             reasons.append(self._not_before)
         due = any(self._asked_at < at <= now for at in reasons)
         return due and now >= self._not_before
@@ -162,8 +162,10 @@ class Outlook:
             chances = cib.forecast(self._holders)
         except (NoAnswerError, OSError) as error:
             self._asking.failed("no answer", str(error))
-            chances = unanswered(self._settings.resources, str(error))
+            chances = unanswered(self._settings.resources, error)
+            self._should_retry = not isinstance(error, ClusterTooLargeError)
         else:
+            self._should_retry = False
             self._asking.succeeded()
         over = self._system.monotonic()
         pause = min(_PAUSE_FACTOR * (over - began), _LONGEST_PAUSE_SECONDS)

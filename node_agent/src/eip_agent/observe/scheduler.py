@@ -12,21 +12,25 @@ import re
 from collections.abc import Iterable, Mapping
 
 from eip_contract.fields import NAME
+from eip_contract.reason_code import ReasonCode
 
 from eip_agent.calls.commands import NoAnswerError, ask
-from eip_agent.observe.cib import Cib, parsed
+from eip_agent.observe.cib import Cib, ClusterTooLargeError, parsed
 from eip_agent.observe.fencing import Fencers
 from eip_agent.observe.pacemaker import parse_crm_mon
 from eip_agent.observe.quorum import quorate_without
 from eip_agent.observe.roles import family_of, placed_on, runs_on, whole_of
 from eip_agent.observe.simulating import Case, Simulation, check_whole, failed_starts, remotes
 from eip_agent.observe.ties import tied_to
-from eip_agent.observe.why_not import NO_REASON, failure_of, why_not
+from eip_agent.observe.why_not import Reason, failure_of, why_not
 from eip_agent.remember.sight import Chance
 
 _LONGEST_TEXT, _MOST_SUSPECTS = 120, 4
-_MAYBE_PROMOTED = "it would start; whether it is promoted then is for its resource agent"
-_STOPPED = "Pacemaker's scheduler would leave it stopped"
+_MAYBE_PROMOTED = Reason(
+    ReasonCode.PROMOTION_UNKNOWN,
+    "it would start; whether it is promoted then is for its resource agent",
+)
+_STOPPED = Reason(ReasonCode.LEFT_STOPPED, "Pacemaker's scheduler would leave it stopped")
 _NO_SUCH, _USAGE = 105, 64
 """`crm_resource`'s exit status for a resource that there is not, and for options that are new."""
 
@@ -41,9 +45,11 @@ def answers(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
     return {name: question.chance(name) for name in cib.settings.resources}
 
 
-def unanswered(resources: Iterable[str], why: str) -> dict[str, Chance]:
-    """That nothing is known of any resource, and why."""
-    return dict.fromkeys(resources, Chance(why_not=_printable(why)))
+def unanswered(resources: Iterable[str], error: Exception) -> dict[str, Chance]:
+    """Return an unknown result for each resource, with the error as its reason."""
+    is_too_large = isinstance(error, ClusterTooLargeError)
+    code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
+    return dict.fromkeys(resources, Chance(why_not=_printable(str(error)), reason_code=code))
 
 
 class _Question:
@@ -78,11 +84,12 @@ class _Question:
         """What would become of one resource."""
         could_run, why_here = self._could_run(name)
         next_node, why = self._next(name)
-        if could_run and next_node:
+        reason = why_here or why
+        if reason is None:
             return Chance(could_run, next_node)
-        return Chance(could_run, next_node, _printable(why if could_run else why_here))
+        return Chance(could_run, next_node, _printable(reason.message), reason.code)
 
-    def _could_run(self, name: str) -> tuple[bool | None, str]:
+    def _could_run(self, name: str) -> tuple[bool | None, Reason | None]:
         """Whether it would run on this node alone, or beside the nodes that a failover leaves.
 
         As if quorate and as if the others were fenced: this is about the node. What the rest can do
@@ -93,24 +100,28 @@ class _Question:
         for case in (alone, dataclasses.replace(alone, failed=self._lost(name)[0] - {node})):
             if all(node in self._simulation.after(case).running[each] for each in parts):
                 why = self._fails_again(parts, case, node)
-                return (None, why) if why else (True, "")
+                return (None, why) if why else (True, None)
         found = self._simulation.after(alone)
         missing = [each for each in parts if node not in found.running[each]]
         if all(node in found.hoped[each] for each in parts):
             return None, _MAYBE_PROMOTED
         reasons = {each: why_not(self._root, each, node) for each in missing}
-        part = min(missing, key=lambda each: reasons[each] == NO_REASON)
-        tie = "" if part in parts[:2] else f"{part} has to run with it: "
-        return False, tie + reasons[part]
+        part = min(missing, key=lambda each: reasons[each].code is ReasonCode.LEFT_STOPPED)
+        if part in parts[:2]:
+            return False, reasons[part]
+        code, message = reasons[part]
+        if code is ReasonCode.BANNED_BY_COMMAND:
+            code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
+        return False, Reason(code, f"{part} has to run with it: {message}")
 
-    def _fails_again(self, names: Iterable[str], case: Case, node: str) -> str:
+    def _fails_again(self, names: Iterable[str], case: Case, node: str) -> Reason | None:
         """What may keep them from running on a node: a start that has failed, and is tried again.
 
         The simulation lets each start succeed. Of several, one that does so alone is named.
         """
         failed = sorted(failed_starts(self._root), key=lambda each: (each[1] != node, each))
         if not failed or self._runs_without(failed, names, case, node):
-            return ""
+            return None
         alone = (
             e for e in failed[:_MOST_SUSPECTS] if not self._runs_without([e], names, case, node)
         )
@@ -123,7 +134,7 @@ class _Question:
         found = self._simulation.after(dataclasses.replace(case, banned=frozenset(banned)))
         return all(node in found.running[name] for name in names)
 
-    def _next(self, name: str) -> tuple[str | None, str]:
+    def _next(self, name: str) -> tuple[str | None, Reason | None]:
         """Where it would be without the node that the address is lost with; else why not."""
         failed, unclear = self._lost(name)
         if unclear:
@@ -134,37 +145,39 @@ class _Question:
         found = [self._placed(name, Case(failed, case)) for case in cases]
         without = f"without {' and '.join(sorted(failed))}, " if failed else ""
         if len({place for place, _ in found}) > 1:
-            return None, f"{without}it depends on the quorum, of which Corosync says too little"
+            message = f"{without}it depends on the quorum, of which Corosync says too little"
+            return None, Reason(ReasonCode.QUORUM_UNKNOWN, message)
         place, why = found[0]
-        if quorate is False and why == _STOPPED:
-            return "", f"{without}the cluster would not be quorate"
+        if quorate is False and why and why.code is ReasonCode.LEFT_STOPPED:
+            return "", Reason(ReasonCode.NO_QUORUM, f"{without}the cluster would not be quorate")
         return place, why
 
-    def _lost(self, name: str) -> tuple[frozenset[str], str]:
+    def _lost(self, name: str) -> tuple[frozenset[str], Reason | None]:
         """The node whose loss is the question, none if it is lost; or why that is not clear."""
         members, holder = frozenset(self._view.members), self._holders.get(name, "")
         if holder in self._view.node_ids:
-            return members & {holder}, ""
+            return members & {holder}, None
         placed = (runs_on(self._root, name) or placed_on(self._root, name)) & members
         if len(placed) > 1:
             where = " and ".join(sorted(placed))
             why = f"it is on {where}, and which of them holds the address is not known"
-            return frozenset(), why
-        return placed, ""
+            return frozenset(), Reason(ReasonCode.ACTIVE_NODE_UNKNOWN, why)
+        return placed, None
 
-    def _placed(self, name: str, case: Case) -> tuple[str | None, str]:
+    def _placed(self, name: str, case: Case) -> tuple[str | None, Reason | None]:
         found = self._simulation.after(case)
         places, hoped = found.running[name], found.hoped[name]
         if not places:
             return (None, _MAYBE_PROMOTED) if hoped else ("", _STOPPED)
         place = min(places)
         if not NAME.match(place):
-            return None, "it would run on a node whose name no report can carry"
+            message = "it would run on a node whose name no report can carry"
+            return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
         fenced, why = self._fencers.fence(case)
         if not fenced:
             return (None if fenced is None else ""), why
         why = self._fails_again((name,), case, place)
-        return (None, why) if why else (place, "")
+        return (None, why) if why else (place, None)
 
 
 def _printable(text: str) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from eip_contract.answer import Answer
 from eip_contract.fields import NAME
+from eip_contract.reason_code import ReasonCode
 from eip_contract.state_item import AddressStatus, ClusterStatus
 from eip_contract.vote import Ballot
 
@@ -70,12 +71,14 @@ class Chance:
 
     `could_run`: whether it would run on this node, given the chance. `next_node`: on which node
     it would run, or be promoted, if the address's holder failed, or without one the node on which
-    Pacemaker has it; empty for nowhere. `why_not` says why one of them is no good news.
+    Pacemaker has it; empty for nowhere. If either is negative or unknown, `reason_code` is the
+    reason, and `why_not` is a message that is only displayed.
     """
 
     could_run: bool | None = None
     next_node: str | None = None
     why_not: str = ""
+    reason_code: ReasonCode | None = None
 
 
 @dataclass(frozen=True)

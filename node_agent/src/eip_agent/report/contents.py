@@ -157,22 +157,23 @@ def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
         could_run=chance.could_run,
         next_node=chance.next_node,
         why_not=chance.why_not,
+        reason_code=chance.reason_code,
     )
 
 
 def news(report: NodeReport) -> tuple[object, ...]:
-    """What of a report is worth telling at once: all but counters, durations and clocks."""
+    """What of a report is worth telling at once: all but counters, times and messages."""
     return (
         dataclasses.replace(report.pacemaker, dc=None),  # an election alone decides nothing
         tuple(suspect.node_name for suspect in report.suspects),
         tuple(
-            (name, dataclasses.replace(entry, for_ms=0))
+            (name, dataclasses.replace(entry, for_ms=0, why_not=""))
             for name, entry in sorted(report.resources.items())
         ),
         report.awaiting,
-        report.failing,
+        bool(report.failing),
         report.public_ips,
-        report.order,
+        _order_state(report),
         report.peers,
         report.followed,
         report.ballot,
@@ -193,13 +194,18 @@ def cause(before: NodeReport | None, report: NodeReport) -> str:
             return "release"
     peers = {entry.node_name for entry in before.suspects}
     checks = (
-        ("operator", report.order != before.order),
+        ("operator", _order_state(report) != _order_state(before)),
         ("membership", report.pacemaker != before.pacemaker),
         ("membership", {entry.node_name for entry in report.suspects} != peers),
         ("resource", _states(report) != _states(before)),
-        ("health", (report.failing, report.public_ips) != (before.failing, before.public_ips)),
+        ("health", bool(report.failing) != bool(before.failing)),
+        ("health", report.public_ips != before.public_ips),
     )
     return next((name for name, changed in checks if changed), "heartbeat")
+
+
+def _order_state(report: NodeReport) -> tuple[str, str] | None:
+    return (report.order.id, report.order.state) if report.order else None
 
 
 def _states(report: NodeReport) -> dict[str, str]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitrate.narrating import named
+from eip_arbiter.decision.history import TagChange
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 
 
@@ -24,7 +25,7 @@ class Agreement:
     """
 
     addresses: Mapping[str, Address]
-    changes: tuple[tuple[str, Address, str], ...]
+    changes: tuple[tuple[TagChange, Address, str], ...]
     waits: tuple[str, ...]
 
 
@@ -78,7 +79,7 @@ class _Making:
     now_ms: int
     every_allocation: frozenset[str]
     entries: dict[str, Address] = field(default_factory=dict)
-    changes: list[tuple[str, Address, str]] = field(default_factory=list)
+    changes: list[tuple[TagChange, Address, str]] = field(default_factory=list)
     waits: list[str] = field(default_factory=list)
     new: list[Address] = field(default_factory=list)
 
@@ -97,7 +98,7 @@ class _Making:
                 self.entries[resource] = address
             elif resource not in names:
                 sentence = f"{named(address)} is tagged for another cluster and leaves this one"
-                self.changes.append(("left", address, sentence))
+                self.changes.append((TagChange.REMOVED, address, sentence))
 
     def take_known(self) -> None:
         """Each tagged address of which the state knows the allocation, or the resource."""
@@ -111,9 +112,9 @@ class _Making:
             elif mine is not None:
                 _refuse_taken_name(self.snapshot.cluster_id, tag, there)
                 sentence = f"{named(mine)} is {tag.resource} from now on, by EC2's tags"
-                self._change("renamed", replace(mine, resource=tag.resource), sentence)
+                self._change(TagChange.RENAMED, replace(mine, resource=tag.resource), sentence)
             elif there is not None and there.allocation_id not in self.every_allocation:
-                self._change("exchanged", _exchanged(there, tag), _of_exchange(there, tag))
+                self._change(TagChange.EXCHANGED, _exchanged(there, tag), _of_exchange(there, tag))
             else:
                 self.new.append(tag)
 
@@ -125,7 +126,7 @@ class _Making:
                 does = "may start without it" if tag.serve_without else "waits for it"
                 sentence = f"the service of {named(tag)} {does} from now on, by EC2's tags"
                 entry = replace(entry, serve_without=tag.serve_without)
-                self._change("chosen", entry, sentence)
+                self._change(TagChange.START_POLICY_CHANGED, entry, sentence)
 
     def reindex(self) -> None:
         """All other private addresses at once, or none: by halves, two would have one place."""
@@ -145,7 +146,7 @@ class _Making:
                 f"{named(tag)} belongs on its node's private address number {tag.private_ip_index} "
                 "from now on, by EC2's tags"
             )
-            self._change("reindexed", _reindexed(entry, tag, self.now_ms), sentence)
+            self._change(TagChange.REINDEXED, _reindexed(entry, tag, self.now_ms), sentence)
 
     def _is_moved(self, tag: Address) -> bool:
         entry = self.entries.get(tag.resource)
@@ -164,7 +165,9 @@ class _Making:
                 )
             else:
                 self._change(
-                    "added", replace(tag, term=term), f"{named(tag)} is tagged for this cluster"
+                    TagChange.ADDED,
+                    replace(tag, term=term),
+                    f"{named(tag)} is tagged for this cluster",
                 )
 
     def _is_in_use(self, entry: Address) -> bool:
@@ -173,7 +176,7 @@ class _Making:
         spoken_of = any(report and entry.resource in report.resources for report in reports)
         return entry.allocation_id in self.every_allocation or spoken_of
 
-    def _change(self, what: str, address: Address, sentence: str) -> None:
+    def _change(self, what: TagChange, address: Address, sentence: str) -> None:
         self.entries[address.resource] = address
         self.changes.append((what, address, sentence))
 

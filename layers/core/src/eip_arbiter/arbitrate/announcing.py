@@ -42,7 +42,7 @@ class Announcer(Protocol):
 
 
 def address_moved(
-    snapshot: Snapshot, address: Address, came_from: str | None, sentence: str
+    snapshot: Snapshot, address: Address, came_from: str | None, reason: str
 ) -> Announcement:
     """The address is settled on another node, or on the same one again.
 
@@ -50,13 +50,13 @@ def address_moved(
         snapshot: the cluster after the settlement.
         address: the address before the settlement, when the grant was committed.
         came_from: the interface on which EC2 was last known to have it.
-        sentence: the grant's, whose reason follows its colon.
+        reason: why it was granted; empty for a move that was resumed.
     """
     before = next((n for n in snapshot.nodes.values() if n.interface_id == came_from), None)
     holder = snapshot.nodes[address.holder or ""]
     way = f"from {before.name} to" if before else "to"
     way = "back to" if before is holder or address.rule == DRIFT_RULE else way
-    reason = sentence.partition(": ")[2] or "EC2 carried out an earlier decision only now"
+    reason = reason or "EC2 carried out an earlier decision only now"
     at_ms, count = snapshot.addresses[address.resource].changed_at_ms, address.moves_in_a_row
     often = f" It has moved {count} times in a row." if count >= TOLD_MOVES[0] else ""
     detail = {

@@ -21,6 +21,7 @@ from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.arbitrate.settling import Settler
 from eip_arbiter.decision import decide, members, votes
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Order, Phase, Snapshot
@@ -185,10 +186,12 @@ class Arbiter:
         if snapshot is not None:
             self.on_snapshot(snapshot)
 
-    def write_order(self, case: Case, order: Order | None, sentence: str) -> Committed | LostRace:
-        """Sets or ends the order of an address's group; `sentence` is its line of history."""
+    def write_order(
+        self, case: Case, order: Order | None, action: str, text: str, facts: HistoryFacts
+    ) -> Committed | LostRace:
+        """Set or end the failover request of an address's group, with its history entry."""
         snapshot, address = case.snapshot, ordered(case.ordered, order)
-        line = narrating.line(snapshot, address, case.now_ms, sentence)
+        line = narrating.line(snapshot, address, case.now_ms, action, text, facts=facts)
         return self.store.commit(snapshot, address, (), line)
 
     def follow(self, snapshot: Snapshot) -> Snapshot:
@@ -225,7 +228,7 @@ class Arbiter:
         if count is None:
             return snapshot
         said = count.sentence
-        line = narrating.line(snapshot, None, now, f"vote: {said}") if said else None
+        line = narrating.line(snapshot, None, now, "vote", said) if said else None
         outcome = self.store.vote(snapshot, count, line)
         if not isinstance(outcome, Committed):
             return snapshot
@@ -269,8 +272,9 @@ class Arbiter:
         line, is_quiet = None, isinstance(change, Note) and change.quiet
         if not is_quiet and not isinstance(change, Resume):  # The line of the grant says it all.
             kind = "note" if isinstance(change, Note) else "grant"
-            sentence = f"{change.rule}: {change.sentence}"
-            line = narrating.line(snapshot, after, kind=kind, at_ms=now, sentence=sentence)
+            line = narrating.line(
+                snapshot, after, now, change.rule, change.sentence, facts=change.facts, kind=kind
+            )
         outcome = self.store.commit(snapshot, after, change.rested_on, line)
         facts = narrating.fields(snapshot, after)
         if not isinstance(outcome, Committed):
@@ -289,7 +293,7 @@ class Arbiter:
             return self.settler.settle(
                 outcome.snapshot,
                 address.resource,
-                change.sentence,
+                "" if isinstance(change, Resume) else change.facts.reason,
                 look=address.phase is Phase.SETTLED,
             )
         if after.rival and not address.rival:

@@ -6,6 +6,7 @@ import json
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Phase, Snapshot
 
 _IN_WORDS = {"DeadlineTooNear": "the function had no time left"}
@@ -47,7 +48,14 @@ def where(snapshot: Snapshot, address: Address) -> str:
 
 
 def line(
-    snapshot: Snapshot, address: Address | None, at_ms: int, sentence: str, kind: str = "note"
+    snapshot: Snapshot,
+    address: Address | None,
+    at_ms: int,
+    rule: str,
+    text: str,
+    *,
+    facts: HistoryFacts = NO_FACTS,
+    kind: str = "note",
 ) -> HistoryEntry:
     """The line of a step that is about to be committed on this snapshot.
 
@@ -55,7 +63,9 @@ def line(
         snapshot: what the step rests on; its reports are the line's evidence.
         address: as the step leaves it, None where the step is about the whole cluster.
         at_ms: when, by the arbiter's clock.
-        sentence: the rule or verb, a colon, and what was done and why.
+        rule: the rule ID or the operator's action.
+        text: what was done and why, for display.
+        facts: the same as fields, for programs.
         kind: grant or note.
     """
     return HistoryEntry(
@@ -65,14 +75,18 @@ def line(
         term=address.term if address else 0,
         at_ms=at_ms,
         kind=kind,
-        sentence=sentence,
+        text=text,
         evidence=evidence(snapshot),
+        rule=rule,
+        facts=facts,
     )
 
 
-def aside(snapshot: Snapshot, at_ms: int, sentence: str) -> HistoryEntry:
+def aside(
+    snapshot: Snapshot, at_ms: int, rule: str, text: str, facts: HistoryFacts = NO_FACTS
+) -> HistoryEntry:
     """A line about the whole cluster that tells of no change of its state."""
-    return replace(line(snapshot, None, at_ms, sentence), version=snapshot.version)
+    return replace(line(snapshot, None, at_ms, rule, text, facts=facts), version=snapshot.version)
 
 
 def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
@@ -84,8 +98,9 @@ def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntr
     )
     if not its_own:
         return entry
-    why = _IN_WORDS.get(code, code)
-    return replace(entry, sentence=f"{entry.sentence} (not done at once: {why})")
+    suffix = f" (not done at once: {_IN_WORDS.get(code, code)})"
+    facts = replace(entry.facts, reason=entry.facts.reason + suffix)
+    return replace(entry, text=entry.text + suffix, facts=facts)
 
 
 def evidence(snapshot: Snapshot) -> str:
@@ -98,6 +113,7 @@ def evidence(snapshot: Snapshot) -> str:
                 "received_at_ms": node.report.received_at_ms,
                 "late_ms": node.report.late_ms,
                 "pacemaker": node.report.pacemaker_state,
+                "healthy": not node.report.failing,
                 "members": node.report.members,
                 "suspects": sorted(node.report.suspects),
                 "resources": {r: s.state for r, s in node.report.resources.items()},

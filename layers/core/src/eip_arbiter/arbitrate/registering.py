@@ -16,6 +16,7 @@ from eip_arbiter.arbitrate.agreeing import agreed
 from eip_arbiter.arbitrate.lookups import NotTaggedError
 from eip_arbiter.arbitrate.narrating import line
 from eip_arbiter.decision import claims, members
+from eip_arbiter.decision.history import HistoryFacts, TagChange
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
 from eip_arbiter.ports import Committed, Inventory, MoveFailedError, Store, Telemetry
@@ -151,9 +152,12 @@ class Registry:
         outcome = self.store.readdress(snapshot, plan.addresses)
         if not isinstance(outcome, Committed):
             return snapshot, plan.waits
-        for what, address, sentence in plan.changes:
-            self.telemetry.decided(what, sentence, cluster=snapshot.cluster_id)
-            self.store.append_history(self._line(snapshot, address, sentence))
+        resources = {a.allocation_id: a.resource for a in snapshot.addresses.values()}
+        for change, address, sentence in plan.changes:
+            before = resources[address.allocation_id] if change is TagChange.RENAMED else ""
+            facts = HistoryFacts(tag_change=change, previous_resource=before)
+            self.telemetry.decided(change.value, sentence, cluster=snapshot.cluster_id)
+            self.store.append_history(self._line(snapshot, address, sentence, facts))
         return outcome.snapshot, plan.waits
 
     def agree_nodes(
@@ -228,7 +232,10 @@ class Registry:
         told = {i: _belongs_elsewhere(snapshot, i, belongs_to) for i, belongs_to in gone.items()}
         lines = [
             self._line(
-                snapshot, a, f"{told[a.holder]}, and {a.public_ip} ({a.resource}) is with nobody"
+                snapshot,
+                a,
+                f"{told[a.holder]}, and {a.public_ip} ({a.resource}) is with nobody",
+                HistoryFacts(node=snapshot.nodes[a.holder].name, tag_change=TagChange.NODE_REMOVED),
             )
             for a in snapshot.addresses.values()
             if a.holder in told
@@ -247,10 +254,11 @@ class Registry:
             self.store.drop_waiting(snapshot.cluster_id, [lines[0].version])
         return outcome.snapshot
 
-    def _line(self, snapshot: Snapshot, address: Address, sentence: str) -> HistoryEntry:
+    def _line(
+        self, snapshot: Snapshot, address: Address, text: str, facts: HistoryFacts
+    ) -> HistoryEntry:
         """A line of history about an address that tags changed, not a decision."""
-        sentence = f"tags: {sentence}"
-        return line(snapshot, address, self.clock(), sentence)
+        return line(snapshot, address, self.clock(), "tags", text, facts=facts)
 
     def _forget_terminated(self, snapshot: Snapshot) -> None:
         """A cluster whose instances are replaced again and again must not grow for ever."""

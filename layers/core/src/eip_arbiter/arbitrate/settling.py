@@ -13,6 +13,7 @@ from eip_arbiter.arbitrate.announcing import Announcer
 from eip_arbiter.arbitrate.moving import Mover
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.decision import transition
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
@@ -38,13 +39,14 @@ class Settler:
         self,
         snapshot: Snapshot,
         resource: str,
-        sentence: str,
+        reason: str,
         *,
         look: bool = False,
         again: bool = True,
     ) -> Snapshot:
         """Makes EC2 agree with the grant in force, then writes that it does.
 
+        `reason`: why the address was granted, for the notification; empty for a resumed move.
         `look`: as in `Mover.place`. `again`: if it was overtaken, what it did at EC2 is put right.
         """
         address = snapshot.addresses[resource]
@@ -69,7 +71,7 @@ class Settler:
                 address.rule, f"term {address.term} was overtaken while it moved", **facts
             )
             snapshot = self.outbox.drop(snapshot, told)
-            return self._put_right(snapshot, address, sentence) if again else snapshot
+            return self._put_right(snapshot, address, reason) if again else snapshot
         self.telemetry.decided(
             address.rule,
             f"settled: {narrating.where(snapshot, settled)} under term {settled.term}",
@@ -79,7 +81,7 @@ class Settler:
             self.telemetry.count("Moves", snapshot.cluster_id)
             self.telemetry.count("MoveTime", snapshot.cluster_id, self.clock() - started_ms)
             self.announcer.announce(
-                announcing.address_moved(outcome.snapshot, address, address.interface_id, sentence)
+                announcing.address_moved(outcome.snapshot, address, address.interface_id, reason)
             )
         return outcome.snapshot
 
@@ -131,7 +133,7 @@ class Settler:
             now = self.store.read(snapshot.cluster_id)
         return None
 
-    def _put_right(self, snapshot: Snapshot, overtaken: Address, sentence: str) -> Snapshot:
+    def _put_right(self, snapshot: Snapshot, overtaken: Address, reason: str) -> Snapshot:
         """A call to EC2 that ended after a newer grant was made may have displaced that one.
 
         Nobody else would look there before R080 does: whoever settles it has seen EC2 agree. While
@@ -151,7 +153,7 @@ class Settler:
             if now is None or address is None or node is None:
                 break
             if self._is_to_call_again(overtaken, address):
-                return self.settle(now, address.resource, sentence, again=False)
+                return self.settle(now, address.resource, reason, again=False)
             if found and found.interface_id == node.interface_id:
                 return now
             under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
@@ -164,13 +166,16 @@ class Settler:
             if again and under_way:
                 return again
             if again:
-                return self.settle(again, address.resource, why, again=False)
+                return self.settle(again, address.resource, "", again=False)
         return now or snapshot
 
-    def put_back(self, snapshot: Snapshot, resource: str, why: str) -> Snapshot:
+    def put_back(self, snapshot: Snapshot, resource: str, reason: str) -> Snapshot:
         """Has EC2 carry out a settled grant once more, since somebody moved the address by hand."""
-        again = self._commit_again(snapshot, snapshot.addresses[resource], why)
-        return self.settle(again, resource, why, again=False) if again else snapshot
+        address = snapshot.addresses[resource]
+        holder = snapshot.nodes[address.holder or ""]
+        why = f"{address.public_ip} goes back to {holder.name}: {reason}"
+        again = self._commit_again(snapshot, address, why)
+        return self.settle(again, resource, reason, again=False) if again else snapshot
 
     def _is_to_call_again(self, mine: Address, now: Address) -> bool:
         """Whether this very move is still under way, and somebody's late call may be in its way.
@@ -187,7 +192,8 @@ class Settler:
         """The grant in force is to be carried out once more, under its own term."""
         at_ms = self.clock()
         moving = replace(address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_ms)
-        line = narrating.line(snapshot, moving, at_ms, f"R031: {why}")
+        facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
+        line = narrating.line(snapshot, moving, at_ms, "R031", why, facts=facts)
         outcome = self.store.commit(snapshot, moving, (), line)
         if not isinstance(outcome, Committed):
             return None

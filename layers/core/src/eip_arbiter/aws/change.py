@@ -23,7 +23,7 @@ class Change:
         self.names = {"#v": key.VERSION}
         self.values: dict[str, Any] = {":v": snapshot.version, ":next": self._version}
         self.sets = "#v = :next"
-        self._line = shape.LINE.write(line) if line else None
+        self._line = shape.from_line(line) if line else None
         if line is None:
             return
         if line.version != self._version:

@@ -12,6 +12,7 @@ from eip_contract import state_item as key
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory, to_seen
 from eip_arbiter.aws.state_table import Written, answered, plain
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
 from eip_arbiter.fleet.clusters import NO_STATE, Read
 from eip_arbiter.ports import StoreUnansweredError
@@ -92,8 +93,19 @@ class DynamoDbFleet(DynamoDbMemory):
 def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """As the store's `append_history` wrote it."""
     _, at_ms, version, resource, term, kind, *_newer = item["sk"].split("#")
-    said = item["sentence"], item["evidence"]
-    return HistoryEntry(cluster_id, int(version), resource, int(term), int(at_ms), kind, *said)
+    rule = item.get("rule", "")
+    return HistoryEntry(
+        cluster_id=cluster_id,
+        version=int(version),
+        resource=resource,
+        term=int(term),
+        at_ms=int(at_ms),
+        kind=kind,
+        text=shape.to_text(item["sentence"], rule),
+        evidence=item["evidence"],
+        rule=rule,
+        facts=HistoryFacts.from_json(item.get("facts", {})),
+    )
 
 
 def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> Read:

@@ -280,6 +280,8 @@ class DynamoDbStore(StateTable):
             "pk": key.cluster_partition_key(entry.cluster_id),
             "sk": f"history#{which}#{entry.resource}#{entry.term}#{entry.kind}",
             "kind": entry.kind,
+            "rule": entry.rule,
+            "facts": entry.facts.to_json(),
             "sentence": entry.sentence,
             "evidence": entry.evidence,
             "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,

@@ -7,14 +7,17 @@ two-node item has to stay below 1 KB, one write unit; defaults are left out.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from eip_contract import state_item as key
 from eip_contract.answer import Answer
+from eip_contract.reason_code import ReasonCode
 from eip_contract.report import OrderProgress, ResourceState
 from eip_contract.vote import Ballot, Vote
 
 from eip_arbiter.aws.codec import Codec, Key, read_positional
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
@@ -35,6 +38,8 @@ WAITING = "x"
 """Lines by their version, as text; not there before the first one."""
 STATES, CHANCES = "k", "c"
 """In a report's record, by resource: the required fields of its state, and the optional ones."""
+REASON_CODES = "rc"
+"""In a report's record, by resource. An older stack would reject a longer list in `CHANCES`."""
 
 
 def _from_progress(order: OrderProgress) -> list[str]:
@@ -124,7 +129,16 @@ ADDRESS = Codec(
     foreign="fo",
 )
 EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
-LINE = Codec(HistoryEntry, at_ms="at", resource="r", term="t", kind="k", sentence="s", evidence="e")
+_LINE = Codec(
+    HistoryEntry,
+    at_ms="at",
+    resource="r",
+    term="t",
+    kind="k",
+    evidence="e",
+    rule="u",
+    facts=Key("f", HistoryFacts.from_json, HistoryFacts.to_json),
+)
 _FORMER = Codec(FormerReport, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
 MEMBERSHIP = Codec(Membership, members="m", joining="j", strangers="s")
 VOTES = _by_instance(key.VOTES, Vote)
@@ -144,8 +158,7 @@ def to_snapshot(cluster_id: str, item: Mapping[str, Any]) -> Snapshot:
     """The snapshot of a plain item."""
     former = [(instance, _FORMER.read(raw)) for instance, raw in item.get(key.FORMER, {}).items()]
     lines = [
-        LINE.read(raw, cluster_id=cluster_id, version=int(version))
-        for version, raw in item.get(WAITING, {}).items()
+        _to_line(cluster_id, int(version), raw) for version, raw in item.get(WAITING, {}).items()
     ]
     return _CLUSTER.read(
         item,
@@ -155,6 +168,24 @@ def to_snapshot(cluster_id: str, item: Mapping[str, Any]) -> Snapshot:
         waiting=tuple(sorted(lines, key=lambda line: line.version)),
         former=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
     )
+
+
+def from_line(entry: HistoryEntry) -> dict[str, Any]:
+    """Return the record of a history entry that waits in the state item."""
+    return {**_LINE.write(entry), "s": entry.sentence}
+
+
+def _to_line(cluster_id: str, version: int, raw: Mapping[str, Any]) -> HistoryEntry:
+    text = to_text(raw["s"], raw.get("u", ""))
+    return _LINE.read(raw, cluster_id=cluster_id, version=version, text=text)
+
+
+def to_text(sentence: str, rule: str) -> str:
+    """Return a history entry's text without the rule, which is also stored in front of it.
+
+    The previous release expects that prefix, so entries stay readable after a rollback.
+    """
+    return sentence.removeprefix(f"{rule}: ")
 
 
 def _to_node(instance: str, item: Mapping[str, Any]) -> Node:
@@ -170,8 +201,12 @@ def _to_node(instance: str, item: Mapping[str, Any]) -> Node:
 
 def _to_report(raw: Mapping[str, Any]) -> LastReport:
     chances = raw.get(CHANCES, {})
+    codes = {name: ReasonCode.parse(code) for name, code in raw.get(REASON_CODES, {}).items()}
     resources = {
-        name: read_positional(ResourceState, [state, for_ms, *chances.get(name, ())])
+        name: replace(
+            read_positional(ResourceState, [state, for_ms, *chances.get(name, ())]),
+            reason_code=codes.get(name),
+        )
         for name, (state, for_ms, *_newer) in raw[STATES].items()
     }
     return _REPORT.read(raw, resources=resources)
@@ -202,7 +237,9 @@ def from_report(report: LastReport) -> dict[str, Any]:
     raw = _REPORT.write(report)
     raw[STATES] = {name: [r.state, r.for_ms] for name, r in report.resources.items()}
     chances = {name: said for name, r in report.resources.items() if (said := _from_chance(r))}
-    return {**raw, CHANCES: chances} if chances else raw
+    codes = {name: r.reason_code.value for name, r in report.resources.items() if r.reason_code}
+    optional = {CHANCES: chances, REASON_CODES: codes}
+    return raw | {name: value for name, value in optional.items() if value}
 
 
 def _from_chance(state: ResourceState) -> list[Any]:

@@ -15,6 +15,7 @@ from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.outcome import Keep, Note
 from eip_arbiter.decision.policy import PROMISE_SLACK_MS, REAL_QUORUM
@@ -54,7 +55,13 @@ def answered(case: Case, keep: Keep) -> Keep | Note:
         holder, it = case.name(address.holder), f"{address.public_ip} ({address.resource})"
         sentence = f"the split-brain is over; {holder} keeps {it}"
     is_news = ends or (rival and not address.rival)
-    return Note(keep.rule, sentence, case.rested_on, answers, address.order, quiet=not is_news)
+    facts = HistoryFacts(
+        node=case.name(address.holder) if address.holder else "",
+        claimant=case.claimant.name if rival and case.claimant else "",
+    )
+    return Note(
+        keep.rule, sentence, case.rested_on, answers, address.order, quiet=not is_news, facts=facts
+    )
 
 
 @dataclass(frozen=True)

@@ -5,16 +5,30 @@ An order moves nothing by itself. Where it fails, the other rules bring the addr
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from eip_contract.answer import NO
 
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import MAPPING_MS
+from eip_arbiter.decision.history import RequestOutcome
 from eip_arbiter.decision.snapshot import Node, Order, Phase
 from eip_arbiter.decision.words import quoted
 
-SERVED = "served by"
 UNSEEN_MS = 20_000
 """An agent reads the state each 5 s, and reports an order as soon as it has read it."""
+
+
+class RequestEnd(NamedTuple):
+    """The end of a failover request.
+
+    Attributes:
+        outcome: How the request ended.
+        reason: The explanation for the operator.
+    """
+
+    outcome: RequestOutcome
+    reason: str
 
 
 def obstacle(case: Case, target: Node, *, force: bool) -> str | None:
@@ -54,11 +68,11 @@ def is_served(case: Case, target: Node) -> bool:
     )
 
 
-def ended(case: Case, order: Order) -> str | None:
-    """Why an order stands no longer, or None."""
+def ended(case: Case, order: Order) -> RequestEnd | None:
+    """Return how and why a failover request has ended, or None while it is pending."""
     target = case.snapshot.nodes.get(order.target)
     if target is None:
-        return f"{order.target} is gone"
+        return RequestEnd(RequestOutcome.FAILED, f"{order.target} is gone")
     seconds = (case.now_ms - order.issued_at_ms) / 1000
     # Only its agent knows of the members of the group that have no address.
     progress = target.report.order if target.report else None
@@ -66,11 +80,15 @@ def ended(case: Case, order: Order) -> str | None:
     # What it said before the grant may be of a copy that has been stopped since.
     is_new = target.report and target.report.said_at_ms > case.address.changed_at_ms
     if is_done and is_new and is_served(case, target):
-        return f"{SERVED} {target.name} after {seconds:.1f} s"
+        return RequestEnd(
+            RequestOutcome.COMPLETED, f"served by {target.name} after {seconds:.1f} s"
+        )
     if case.now_ms >= order.until_ms:
-        return f"{target.name} does not serve after {seconds:.0f} s"
+        return RequestEnd(
+            RequestOutcome.TIMED_OUT, f"{target.name} does not serve after {seconds:.0f} s"
+        )
     why = _in_vain(case, order, target)
-    return f"{target.name} {why}" if why else None
+    return RequestEnd(RequestOutcome.FAILED, f"{target.name} {why}") if why else None
 
 
 def way_back(case: Case, order: Order) -> Order | None:

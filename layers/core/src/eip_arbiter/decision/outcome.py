@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from eip_contract.answer import Answer
 
+from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
 from eip_arbiter.decision.snapshot import Order, Snapshot, Taken
 
 
@@ -48,6 +49,7 @@ class Note:
     answers: Mapping[str, Answer]
     order: Order | None
     quiet: bool = False
+    facts: HistoryFacts = NO_FACTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,7 @@ class Grant:
     rested_on: tuple[ReportSeen, ...]
     holder: str
     taken: Mapping[str, Taken] | None = None
+    facts: HistoryFacts = NO_FACTS
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,9 +41,11 @@ person reads at night; it computes nothing itself. Ids are stable and never used
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from eip_arbiter.decision import claims, orders, wrong_moves
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts, RequestOutcome
 from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
 from eip_arbiter.decision.snapshot import Node, Phase
 
@@ -72,18 +74,26 @@ def r020_order(case: Case) -> Decision | None:
         return None
     claim = reports_of(case.snapshot, [order.target])
     if ended := orders.ended(case, order):
-        sentence = f"order {order.id} ends: {ended}"
-        back = None if ended.startswith(orders.SERVED) else orders.way_back(case, order)
+        outcome, reason = ended
+        back = None if outcome is RequestOutcome.COMPLETED else orders.way_back(case, order)
         if back:
-            sentence += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"
-        note = Note("R020", sentence, claim, case.address.answers, back)
+            reason += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"
+        facts = HistoryFacts(
+            node=case.name(order.target),
+            request_id=back.id if back else "",
+            ended_request_id=order.id,
+            request_outcome=outcome,
+            reason=reason,
+        )
+        sentence = f"order {order.id} ends: {reason}"
+        note = Note("R020", sentence, claim, case.address.answers, back, facts=facts)
         return note if case.address.order is order else None
     target = orders.preferred(case, order)
     # Two calls at once could land in either order.
     if target is None or case.is_moving_in_time:
         return None
-    sentence = _to(case, target, f"an operator ordered it (order {order.id})")
-    return Grant("R020", sentence, claim, order.target)
+    grant = _grant(case, "R020", target, f"an operator ordered it (order {order.id})")
+    return replace(grant, rested_on=claim, facts=replace(grant.facts, request_id=order.id))
 
 
 def r030_moving(case: Case) -> Decision | None:
@@ -147,9 +157,9 @@ def r070_silent(case: Case) -> Decision | None:
     if not case.holder_is_silent(case.claimant):
         return None
     silent_s = case.holder_silent_ms(case.claimant) / 1000
-    sentence = _to(case, case.claimant, f"{_holder(case)} stopped reporting ({silent_s:.1f} s)")
+    why = f"{_holder(case)} stopped reporting ({silent_s:.1f} s)"
     taken = wrong_moves.record(case.snapshot, case.address, case.now_ms)
-    return Grant("R070", sentence, case.rested_on, case.claimant.instance_id, taken)
+    return replace(_grant(case, "R070", case.claimant, why), taken=taken)
 
 
 def r071_quorate_side(case: Case) -> Decision | None:
@@ -244,15 +254,17 @@ def first_of(rules: tuple[Rule, ...], case: Case) -> Decision:
 
 
 def _grant(case: Case, rule: str, node: Node, why: str) -> Grant:
-    return Grant(rule, _to(case, node, why), case.rested_on, node.instance_id)
-
-
-def _to(case: Case, node: Node, why: str) -> str:
     shown = node.report.public_ips if node.report else None
     # As where a person moved it by hand while nobody could decide.
     is_there = case.address.holder != node.instance_id and case.address.public_ip in (shown or ())
     already = "; it is there already, says its metadata service" if is_there else ""
-    return f"{node.name} gets {_it(case)} under term {case.address.term + 1}: {why}{already}"
+    facts = HistoryFacts(
+        node=node.name,
+        previous_node=_holder(case) if case.address.holder else "",
+        reason=why + already,
+    )
+    sentence = f"{node.name} gets {_it(case)} under term {case.address.term + 1}: {facts.reason}"
+    return Grant(rule, sentence, case.rested_on, node.instance_id, facts=facts)
 
 
 def _it(case: Case) -> str:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from eip_contract.answer import Answer
 from eip_contract.vote import REFUSED, Ballot, Vote
 
+from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 
@@ -224,6 +225,9 @@ class HistoryEntry:
     It is part of the commit that it tells of: `version` is the state's version after that commit,
     so no two steps share a line, and a step that is written again stays one line. `kind` is grant
     or note. `evidence`: the reports that were known then, by instance id, as JSON.
+
+    `rule` is the rule ID or the operator's action, and `facts` has the step's other fields. `text`
+    is only displayed. An entry from an older release has an empty `rule` and no facts.
     """
 
     cluster_id: str
@@ -232,18 +236,15 @@ class HistoryEntry:
     term: int
     at_ms: int
     kind: str
-    sentence: str
+    text: str
     evidence: str
+    rule: str = ""
+    facts: HistoryFacts = NO_FACTS
 
     @property
-    def rule(self) -> str:
-        """The rule or verb with which the sentence begins."""
-        return self.sentence.partition(": ")[0]
-
-    @property
-    def text(self) -> str:
-        """The rest of the sentence: what was done, and why."""
-        return self.sentence.partition(": ")[2]
+    def sentence(self) -> str:
+        """The rule and the text as one line."""
+        return f"{self.rule}: {self.text}" if self.rule else self.text
 
 
 AHEAD_SECONDS = 300

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, REFUSED, Vote
 
 from eip_arbiter.decision import claims, rules
@@ -120,7 +121,7 @@ def _earned(case: Case, node: Node) -> str | None:
     asked = _AsIfClaimed(case.snapshot, case.address, case.policy, case.now_ms, node)
     grant = rules.first_of(rules.AUTOMATIC, asked)
     if isinstance(grant, Grant) and grant.holder == node.instance_id:
-        return f"{grant.sentence.partition(': ')[2]}, as by {grant.rule}"
+        return f"{grant.facts.reason}, as by {grant.rule}"
     return "an operator ordered it" if case.order_to(node) else None
 
 
@@ -132,10 +133,13 @@ def _term(case: Case, voter: Node) -> str:
 
 def _is_to_yield(case: Case, voter: Node, vote: Vote, asking: list[Node]) -> bool:
     """Whether the node has had its chance and cannot serve, and the other has not had one."""
-    state = voter.report and voter.report.resources.get(case.address.resource)
+    state = voter.report.resources.get(case.address.resource) if voter.report else None
     # A holder that is only kept from the service may be so on purpose, and the other node with it.
-    why_not = state.why_not if state and state.could_run is False else None
-    is_barred = why_not is not None and (voter is not case.holder or "failed" in why_not)
+    is_barred = (
+        state is not None
+        and state.could_run is False
+        and (voter is not case.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
+    )
     if voter not in asking or case.claims(voter) or case.now_ms - vote.at_ms < TRIAL_MS:
         return False
     others = (n for n in asking if n is not voter and not (n.ballot.turn or case.unable(n)))

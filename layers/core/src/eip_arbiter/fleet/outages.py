@@ -5,9 +5,10 @@ What is missing is no evidence: a holder whose agent is silent or blind may well
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import Any
+
+from eip_contract.reason_code import ReasonCode
 
 from eip_arbiter.decision import claims, orders
 from eip_arbiter.decision.case import Case
@@ -18,10 +19,16 @@ from eip_arbiter.looks import Ec2Word
 
 DESCRIBED_LATE_MS = 60_000
 """For so long after a move, EC2 and the metadata service may tell of what was before it."""
-NO_RESOURCE, MOVING_OFF = "Pacemaker has no resource", "constraint cli-"
-"""How the agent's reasons begin that tell nothing of whether a service runs."""
-LIFTED = re.compile(rf"{MOVING_OFF}|failed|in standby")
-"""The agent's reasons that a forced failover ends."""
+OVERRIDDEN_BY_FORCE = frozenset(
+    {
+        ReasonCode.BANNED_BY_COMMAND,
+        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
+        ReasonCode.NODE_STANDBY,
+        ReasonCode.RESOURCE_FAILED,
+        ReasonCode.START_RETRYING,
+    }
+)
+"""The reasons for which an alert recommends a forced failover."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +99,7 @@ def _of_the_address(case: Case, word: Ec2Word) -> Outage | None:
 
 def _of_the_service(case: Case, node: Node) -> Outage | None:
     said, resource, report = chance(case, node), case.address.resource, node.report
-    if report is None or absent(case, node) or said.why_not.startswith(NO_RESOURCE):
+    if report is None or absent(case, node) or said.reason_code is ReasonCode.RESOURCE_MISSING:
         return None
     since_ms = max(report.said_at_ms - said.for_ms, case.address.changed_at_ms)
     if said.state == "starting":
@@ -100,7 +107,7 @@ def _of_the_service(case: Case, node: Node) -> Outage | None:
     if said.state in ("stopped", "failed"):
         return Outage(f"{node.name} {unfit(case, node) or f'does not run {resource}'}", since_ms)
     is_online = said.state == "started" and report.pacemaker_state == "online"
-    is_leaving = case.ordered.order or said.why_not.startswith(MOVING_OFF)
+    is_leaving = case.ordered.order or said.reason_code is ReasonCode.BANNED_BY_COMMAND
     if is_online and said.could_run is False and not is_leaving:
         return Outage(f"{node.name} runs only a part of the service{says(said)}", 0)
     return None
@@ -151,4 +158,6 @@ def _could_be_forced(case: Case, node: Node, word: Ec2Word) -> bool:
         return False
     if orders.is_served(case, node) or case.would_lose(node):
         return False
-    return bool(LIFTED.search(said.why_not)) if said.why_not else said.next_node != ""
+    if said.reason_code is None:
+        return said.could_run is not False and said.next_node != ""
+    return said.reason_code in OVERRIDDEN_BY_FORCE

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
+from eip_contract.reason_code import ReasonCode
 from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import claims
@@ -171,7 +172,11 @@ def is_meant_out(case: Case, node: Node, word: Ec2Word) -> bool:
     is_out = absent(case, node) or cut_off(case, node) or case.out_of_service(node)
     if is_out or node.instance_id in word.refusals:
         return False
-    return case.state_on(node) != "failed" and "failed" not in chance(case, node).why_not
+    said = chance(case, node)
+    # An unknown reason may be a failure, so it must not hide the node's problem.
+    is_unexplained = said.could_run is False and said.reason_code in (None, ReasonCode.UNKNOWN)
+    has_failed = said.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
+    return not (said.state == "failed" or has_failed or is_unexplained)
 
 
 def without_vote(case: Case) -> list[str]:

@@ -12,6 +12,7 @@ from eip_contract.by_hand import clear_command, move_command, start_command
 
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.operate.requests import (
     RefusedError,
@@ -40,7 +41,8 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
     moves_from = _runs_on(snapshot, resource, target)
     pacemaker = start_command(resource, target.name, moves_from)
     said = f"somebody asked for the commands that move {it} to {target.name} by hand"
-    line = narrating.line(snapshot, address, now, f"break-glass: {said}{author}")
+    facts = HistoryFacts(node=target.name, by=fields.by)
+    line = narrating.line(snapshot, address, now, "break-glass", said + author, facts=facts)
     is_noted = True
     try:
         after = unless_lost(arbiter.store.commit(snapshot, address, (), line))

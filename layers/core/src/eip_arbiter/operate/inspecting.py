@@ -16,6 +16,7 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.outcome import Decision, Grant
 from eip_arbiter.decision.snapshot import HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet import readiness
@@ -100,7 +101,10 @@ class Inspection:
         over = {name: 0 for name, at_ms in seen.silences.items() if at_ms <= now}
         self.reader.silence(snapshot.cluster_id, {**over, key: until_ms})
         sentence = f"{key} is silenced {f'until {clock(until_ms)}' if until_ms else 'no longer'}"
-        self.arbiter.outbox.put([narrating.aside(snapshot, now, f"silence: {sentence}{author}")])
+        facts = HistoryFacts(by=fields.by)
+        self.arbiter.outbox.put(
+            [narrating.aside(snapshot, now, "silence", sentence + author, facts)]
+        )
         return {"outcome": "ok", "until_ms": until_ms or None, "sentence": sentence}
 
     def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
@@ -124,6 +128,7 @@ class Inspection:
                     "term": line.term,
                     "kind": line.kind,
                     "rule": line.rule,
+                    "facts": line.facts.to_json(),
                     "sentence": line.text,
                 }
                 for line in lines

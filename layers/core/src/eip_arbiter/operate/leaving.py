@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.decision.words import listed
 from eip_arbiter.operate.requests import OvertakenError, RefusedError, Request
@@ -38,7 +39,10 @@ def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict
     if not table.clear(snapshot):
         raise OvertakenError("the state changed meanwhile and nothing was done; ask again")
     sentence = f"{cluster} has left the arbiter"
-    arbiter.outbox.put([narrating.line(snapshot, None, now, f"leave: {sentence}{author}")])
+    facts = HistoryFacts(by=fields.by)
+    arbiter.outbox.put(
+        [narrating.line(snapshot, None, now, "leave", sentence + author, facts=facts)]
+    )
     return {"outcome": "forgotten", "known": True, "sentence": sentence}
 
 

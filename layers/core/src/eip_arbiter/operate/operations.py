@@ -16,6 +16,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import members
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.operate.orders import Wait, cancel, move, order
 from eip_arbiter.operate.outcomes import accepted
 from eip_arbiter.operate.pausing import pause, resume
@@ -96,7 +97,8 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
             raise RefusedError(f"order {address.order.id} is to move {it} to {node.name}")
     who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
     sentence = f"{who} is forgotten; if its agent still reports, it registers again"
-    line = narrating.line(snapshot, None, now, f"forget: {sentence}{author}")
+    facts = HistoryFacts(node=node.name, by=fields.by)
+    line = narrating.line(snapshot, None, now, "forget", sentence + author, facts=facts)
     after = unless_lost(arbiter.store.forget(snapshot, (node.instance_id,), line))
     after = arbiter.outbox.tell(after, after.waiting)
     arbiter.registry.admit(after, members.without(after, (node.instance_id,)))

@@ -7,7 +7,7 @@ before anything stops. An accepted order is in the state before anything is done
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from eip_arbiter.arbitrate import narrating
@@ -15,6 +15,7 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import named
 from eip_arbiter.decision import claims, orders
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts, RequestOutcome
 from eip_arbiter.decision.outcome import Grant
 from eip_arbiter.decision.policy import BY_HAND
 from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot, id_mark
@@ -47,11 +48,12 @@ class _Wish:
     force: bool
     dry_run: bool
     author: str
+    by: str
 
     @classmethod
     def read(cls, arbiter: Arbiter, fields: Request) -> _Wish:
         name = fields.name("target", "the node that is to get the address")
-        rest = fields.flag("force"), fields.flag("dry_run"), fields.author()
+        rest = fields.flag("force"), fields.flag("dry_run"), fields.author(), fields.by
         case = _case(arbiter, fields)
         return cls(case, known_node(case.snapshot, name), *rest)
 
@@ -59,6 +61,12 @@ class _Wish:
     def route(self) -> str:
         what, holder = " and ".join(map(named, self.case.group)), self.case.address.holder
         return f"{what} from {self.case.name(holder)} to {self.target.name}"
+
+    @property
+    def facts(self) -> HistoryFacts:
+        holder = self.case.address.holder
+        previous_node = self.case.name(holder) if holder else ""
+        return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.by)
 
     def answer(self, outcome: str, sentence: str) -> dict[str, Any]:
         return {"outcome": outcome, "to": self.target.name, "sentence": sentence}
@@ -89,7 +97,7 @@ def order(
             )
             return wish.answer("would-move", f"{does}; nothing was done")
         try:
-            after = _write(arbiter, case, wanted, f"{fields.verb}: {_accepted(wish, wanted)}")
+            after = _accept(arbiter, fields.verb, wish, wanted)
         except StoreUnansweredError as error:
             sentence = (
                 f"order {order_id} may or may not have been accepted ({error}); ask again with "
@@ -113,8 +121,15 @@ def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         raise RefusedError(f"no order stands for {it}; `history` says what became of the last one")
     if meant and meant != standing.id:
         raise RefusedError(f"the order that stands for {it} is {standing.id}, not {meant}")
-    said = f"order {standing.id} ends: it is cancelled"
-    _write(arbiter, case, None, f"cancel: {said}{author}")
+    reason = "it is cancelled"
+    said = f"order {standing.id} ends: {reason}"
+    facts = HistoryFacts(
+        ended_request_id=standing.id,
+        request_outcome=RequestOutcome.CANCELED,
+        by=fields.by,
+        reason=reason + author,
+    )
+    arbiter.follow(unless_lost(arbiter.write_order(case, None, "cancel", said + author, facts)))
     follows = "if Pacemaker is already moving the service, the address follows it"
     follows += " after `resume`" if case.is_paused else ""
     return {"outcome": "cancelled", "order": standing.id, "sentence": f"{said}; {follows}"}
@@ -133,9 +148,11 @@ def move(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     for resource in resources:
         address, before = known_address(snapshot, resource), snapshot
         # Another function may have begun to move it while the one before it was moved.
-        _refuse_move(Case(snapshot, address, arbiter.policy, arbiter.clock()), wish)
-        sentence = f"{target.name} gets {named(address)} under term {address.term + 1}: by hand"
-        grant = Grant(BY_HAND, sentence + wish.author, (), target.instance_id)
+        case = Case(snapshot, address, arbiter.policy, arbiter.clock())
+        _refuse_move(case, wish)
+        facts = replace(replace(wish, case=case).facts, reason=f"by hand{wish.author}")
+        sentence = f"{target.name} gets {named(address)} under term {address.term + 1}"
+        grant = Grant(BY_HAND, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts)
         snapshot = arbiter.commit(snapshot, address, grant)
         arbiter.announcer.send()
         if snapshot is before:
@@ -153,15 +170,21 @@ def _case(arbiter: Arbiter, fields: Request) -> Case:
     return Case(snapshot, known_address(snapshot, resource), arbiter.policy, arbiter.clock())
 
 
-def _write(arbiter: Arbiter, case: Case, wanted: Order | None, sentence: str) -> Snapshot:
-    return arbiter.follow(unless_lost(arbiter.write_order(case, wanted, sentence)))
-
-
-def _accepted(wish: _Wish, wanted: Order) -> str:
-    before = wish.case.ordered.order
-    replaced = f"; order {before.id} ends: {wanted.id} replaces it" if before else ""
-    forced = ", forced" if wanted.force else ""
-    return f"order {wanted.id} is accepted: {wish.route}{forced}{replaced}{wish.author}"
+def _accept(arbiter: Arbiter, action: str, wish: _Wish, wanted: Order) -> Snapshot:
+    """Write a failover request, which replaces any pending request, and apply the rules."""
+    facts = replace(wish.facts, request_id=wanted.id)
+    text = f"order {wanted.id} is accepted: {wish.route}{', forced' if wanted.force else ''}"
+    if pending := wish.case.ordered.order:
+        reason = f"{wanted.id} replaces it"
+        text += f"; order {pending.id} ends: {reason}"
+        facts = replace(
+            facts,
+            ended_request_id=pending.id,
+            request_outcome=RequestOutcome.REPLACED,
+            reason=reason + wish.author,
+        )
+    written = arbiter.write_order(wish.case, wanted, action, text + wish.author, facts)
+    return arbiter.follow(unless_lost(written))
 
 
 def _is_known(case: Case, wanted: Order) -> bool:

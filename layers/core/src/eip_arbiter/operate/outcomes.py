@@ -10,8 +10,9 @@ from typing import Any
 
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision import claims, orders
+from eip_arbiter.decision import claims
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.history import HistoryFacts, RequestOutcome
 from eip_arbiter.decision.snapshot import Order, Snapshot
 from eip_arbiter.fleet.clusters import FleetReader
 from eip_arbiter.fleet.problems import doing
@@ -47,11 +48,11 @@ class Outcomes:
         if _stands(snapshot, order):
             going_on = doing(replace(case, snapshot=snapshot), order)
             return {"outcome": "accepted", "sentence": f"{going_on}; {where}"}
-        why = self._why(snapshot, order)
-        if not why:
+        end = self._find_end(snapshot, order)
+        if end is None or end.request_outcome is None:
             return {"outcome": "unknown", "sentence": f"the order is over, see `history`; {where}"}
-        outcome = "moved" if why.startswith(orders.SERVED) else "ended"
-        return {"outcome": outcome, "sentence": f"{why}; {where}"}
+        outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
+        return {"outcome": outcome, "sentence": f"{end.reason}; {where}"}
 
     def _look(self, snapshot: Snapshot) -> Snapshot:
         """While all nodes are silent, no report has the rules end the order."""
@@ -59,12 +60,12 @@ class Outcomes:
         is_heard = any(claims.is_fresh(node, now_ms) for node in snapshot.own.values())
         return snapshot if is_heard else self.arbiter.follow(snapshot)
 
-    def _why(self, snapshot: Snapshot, order: Order) -> str:
-        said = [line.sentence for line in reversed(snapshot.waiting)]
+    def _find_end(self, snapshot: Snapshot, order: Order) -> HistoryFacts | None:
+        """Return the facts of the newest history entry that ends this request."""
+        entries = list(reversed(snapshot.waiting))
         with contextlib.suppress(StoreUnansweredError):
-            said += [line.sentence for line in self.history.newest(snapshot.cluster_id, LINES)]
-        ends = (sentence.partition(f"order {order.id} ends: ")[2] for sentence in said)
-        return next(filter(None, ends), "")
+            entries += self.history.newest(snapshot.cluster_id, LINES)
+        return next((e.facts for e in entries if e.facts.ended_request_id == order.id), None)
 
 
 def _stands(snapshot: Snapshot, order: Order) -> bool:

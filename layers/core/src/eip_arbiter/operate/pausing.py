@@ -11,6 +11,7 @@ from eip_contract.fields import shown
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.narrating import moment
+from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.policy import DAY_MS
 from eip_arbiter.decision.snapshot import Snapshot
 from eip_arbiter.operate.requests import (
@@ -56,7 +57,8 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
                 f"{cluster} is paused {replaced} already, which is longer; `resume` ends it"
             )
         sentence += f"; it was paused {replaced} before"
-    line = narrating.line(snapshot, None, now, f"pause: {sentence}{_in_brackets(said)}")
+    facts = HistoryFacts(by=fields.by, until_ms=until_ms)
+    line = narrating.line(snapshot, None, now, "pause", sentence + _in_brackets(said), facts=facts)
     kept = PauseSaid(said, replaced)
     after = unless_lost(arbiter.store.pause(snapshot, until_ms, line, kept))
     arbiter.outbox.tell(after, after.waiting)
@@ -107,8 +109,9 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         sentence = f"{snapshot.cluster_id} fails over automatically again"
         who = _in_brackets(snapshot.paused_by)
         sentence += f"; its pause{who} would have ended at {moment(meant)}"
+    facts = HistoryFacts(by=fields.by)
     for _ in range(TRIES):
-        line = narrating.line(snapshot, None, now, f"resume: {sentence}{author}")
+        line = narrating.line(snapshot, None, now, "resume", sentence + author, facts=facts)
         try:
             after = unless_lost(arbiter.store.pause(snapshot, 0, line))
         except OvertakenError:

@@ -76,6 +76,11 @@ class Request:
         """Pacemaker's resource whose address is meant, "" where it is left out."""
         return self.name("resource", "Pacemaker's resource", "")
 
+    @property
+    def by(self) -> str:
+        """The operator's name for the history, or "". `said` validates the field."""
+        return harmless(str(self.payload.get("by", "")))
+
     def author(self) -> str:
         """Who asks and why, as the history's line ends; empty if neither is said."""
         said = self.said()

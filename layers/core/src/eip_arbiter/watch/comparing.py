@@ -102,6 +102,5 @@ def put_in_place(arbiter: Arbiter, snapshot: Snapshot, places: Places) -> Snapsh
             continue
         is_here = place and place.interface_id == case.holder.interface_id
         if is_here or (address.private_ip_index is None and case.claims(case.holder)):
-            why = f"{address.public_ip} goes back to {case.holder.name}: EC2 had it {where}"
-            snapshot = arbiter.settler.put_back(snapshot, resource, why)
+            snapshot = arbiter.settler.put_back(snapshot, resource, f"EC2 had it {where}")
     return snapshot

@@ -176,7 +176,7 @@ class _Run:
         entries = []
         for number, text in enumerate(lines):
             arbiter.telemetry.decided("problem", text, cluster=snapshot.cluster_id)
-            entries.append(narrating.aside(snapshot, now_ms + number, f"problem: {text}"))
+            entries.append(narrating.aside(snapshot, now_ms + number, "problem", text))
         arbiter.outbox.put(entries)
         return replace(seen, episodes=episodes)
 

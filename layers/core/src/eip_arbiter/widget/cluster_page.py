@@ -138,5 +138,5 @@ def _node(cluster: Cluster, node: Node, zone: str) -> Element:
 
 
 def _line(line: HistoryEntry, now_ms: int) -> Element:
-    about = f"{ago(now_ms - line.at_ms)}, {clock(line.at_ms)}, {line.rule}"
+    about = ", ".join(filter(None, (ago(now_ms - line.at_ms), clock(line.at_ms), line.rule)))
     return element("li", line.text, element("div", about, class_="dim"))

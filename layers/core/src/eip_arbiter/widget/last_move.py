@@ -27,7 +27,8 @@ def last_move(lines: Sequence[HistoryEntry], cases: Sequence[Case]) -> list[Elem
         after = f"+{(at_ms - before_ms) / 1000:.2f} s" if before_ms else clock(at_ms)
         steps.append(element("li", element("div", after, class_="dim"), what))
         before_ms = at_ms
-    reason = element("p", f"Reason: {grant.text.partition(': ')[2]}.")
+    # An entry from an older release has only its full text.
+    reason = element("p", f"Reason: {grant.facts.reason or grant.text}.")
     return [reason, element("ol", *steps, class_="time")]
 
 
