@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from agent.calls.test_aws import KEYS, settings
@@ -214,8 +215,10 @@ def test_the_library_is_not_asked_while_nobody_but_a_stranger_listens(
 ) -> None:
     """It would wait for ever for one that takes the connection and says nothing."""
     monkeypatch.setattr(corosync, "nobody_listens", lambda: True)
-    monkeypatch.setattr(LibraryLinks, "_handle", None, raising=False)
-    assert LibraryLinks.__new__(LibraryLinks).read([1, 2]) is None
+    library = Mock()
+    monkeypatch.setattr("ctypes.CDLL", lambda _name: library)
+    assert LibraryLinks(timeout_seconds=30).read([1, 2]) is None
+    assert library.mock_calls == []
 
 
 def test_an_agent_whose_log_has_ended_goes_on_or_ends_as_a_whole(

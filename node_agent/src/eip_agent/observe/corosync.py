@@ -8,9 +8,11 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from eip_agent.calls.commands import ended
 from eip_agent.calls.sockets import ADDRESS_BYTES, listener
+from eip_agent.calls.worker import Worker
 
 try:
     import ctypes
@@ -18,6 +20,8 @@ except MemoryError:
     # An older libffi wants memory that is writable and executable, which the unit denies, or a
     # folder for temporary files that may be executed, which a hardened machine does not have.
     ctypes = None  # type: ignore[assignment]
+
+_TIMEOUT_SECONDS = 2.0
 
 _CS_OK = 1
 _CS_NOBODY = (2, 12)
@@ -66,11 +70,13 @@ def nobody_listens(sockets: Iterable[bytes] = _SOCKETS) -> bool:
 class LibraryLinks:
     """Asks Corosync through libcfg; one call per node costs some microseconds.
 
+    libcfg waits without a time limit while Corosync is frozen, so a worker thread makes the calls.
+
     Raises:
         OSError, AttributeError: at construction, when there is no such library, or an old one.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
         self._cfg = ctypes.CDLL("libcfg.so.7")
         self._cfg.corosync_cfg_finalize.argtypes = [ctypes.c_uint64]
         self._cfg.corosync_cfg_node_status_get.argtypes = [
@@ -81,6 +87,8 @@ class LibraryLinks:
         ]
         self._handle: ctypes.c_uint64 | None = None
         self._buffer = ctypes.create_string_buffer(_NODE_STATUS_BYTES)
+        self._timeout_seconds = timeout_seconds
+        self._worker: Worker[Mapping[int, bool] | None] = Worker("libcfg")
 
     def read(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
         """Reachability by node id, or None when Corosync is not there.
@@ -88,6 +96,13 @@ class LibraryLinks:
         Raises:
             NoReadingError: it is not known what Corosync would say.
         """
+        try:
+            return self._worker.call(partial(self._read, tuple(node_ids)), self._timeout_seconds)
+        except TimeoutError:
+            message = f"Corosync did not respond within {self._timeout_seconds:g} s"
+            raise NoReadingError(message) from None
+
+    def _read(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
         if self._handle is not None:
             reachable = self._ask(self._handle, node_ids)
             if reachable is not None:
@@ -128,7 +143,7 @@ class LibraryLinks:
 class CommandLinks:
     """Asks Corosync through `corosync-cfgtool -n`, a process per question."""
 
-    def __init__(self, command: Sequence[str], timeout_seconds: float = 2.0) -> None:
+    def __init__(self, command: Sequence[str], timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
         self._command = [*command, "-n"]
         self._timeout_seconds = timeout_seconds
 
