@@ -5,9 +5,11 @@ from __future__ import annotations
 import signal
 import subprocess
 import time
+from collections.abc import Callable, Iterator
 
 import pytest
 from agent.fakes import ME, PEER, PUBLIC_IP, FakeNode, wait_until
+from agent.hostile import whole
 from agent.starts import in_background, started
 
 pytestmark = pytest.mark.long
@@ -160,3 +162,39 @@ def test_a_loss_that_was_told_without_an_agent_is_forgotten_once_it_is_back(
     node.start()
     wait_until(node.calls, "the failure is cleaned up")
     assert node.calls() == ["--cleanup --resource eip --node n1"]
+
+
+def chunked(status: int, body: bytes) -> Iterator[bytes]:
+    yield b"HTTP/1.1 %d\r\nTransfer-Encoding: chunked\r\n\r\n" % status
+    yield from (b"1\r\n%c\r\n" % byte for byte in body)
+    yield b"0\r\n\r\n"
+
+
+def bare_line_feeds(status: int, body: bytes) -> Iterator[bytes]:
+    yield b"HTTP/1.1 %d\nServer: x\n\n%s" % (status, body)
+
+
+def after_interim_response(status: int, body: bytes) -> Iterator[bytes]:
+    yield b"HTTP/1.1 102 Processing\r\n\r\n" + whole(status, body)
+
+
+def truncated_address(status: int, body: bytes) -> Iterator[bytes]:
+    yield whole(status, body).removesuffix(PUBLIC_IP[-2:].encode())
+
+
+@pytest.mark.parametrize("is_here", [True, False])
+@pytest.mark.parametrize(
+    "encode", [chunked, bare_line_feeds, after_interim_response, truncated_address]
+)
+def test_monitor_without_the_agent_reads_each_form_of_imds_response_correctly(
+    node: FakeNode, encode: Callable[[int, bytes], Iterator[bytes]], is_here: bool
+) -> None:
+    state_file = node.folder / "rsctmp/eip-arbiter-eip.state"
+    state_file.parent.mkdir()
+    state_file.write_text(f"{PUBLIC_IP} 0 0 1\n")
+    node.region.mangle, node.region.public_ips = encode, [PUBLIC_IP] if is_here else []
+    if is_here:
+        assert node.act("monitor").returncode == 0
+    else:
+        # On a busy machine a read may time out, which is not evidence.
+        wait_until(lambda: node.act("monitor").returncode == 7, "the loss is detected", 15)

@@ -73,3 +73,12 @@ def test_a_port_that_is_taken_is_said_and_ends_nothing() -> None:
         threading.Thread(target=endpoint.serve, args=serving, daemon=True).start()
         wait_until(lambda: lines, "it says so")
     assert lines == [f"Listening on 127.0.0.1:{number} fails"]
+
+
+@pytest.mark.parametrize(
+    "request_head", [b"GET /metrics HTTP/1.0\n\n", b"GET /metrics?job=a HTTP/1.1\r\n\r\n"]
+)
+def test_metrics_are_served_for_bare_line_feeds_and_a_query(port: int, request_head: bytes) -> None:
+    with socket.create_connection((endpoint.LOOPBACK, port), timeout=20) as client:
+        client.sendall(request_head)
+        assert client.recv(4096).startswith(b"HTTP/1.0 200 ")

@@ -11,8 +11,8 @@ import socket
 import time
 from typing import Callable
 
+from eip_agent.calls.http_head import HeadReader
 from eip_agent.calls.outcome import Outcome
-from eip_agent.calls.sockets import read_until
 
 LOOPBACK = "127.0.0.1"
 REQUEST_SECONDS, REQUEST_BYTES = 2.0, 8192
@@ -37,16 +37,19 @@ def serve(port: int, text: Callable[[], bytes], say: Callable[..., None]) -> Non
         while True:
             # A client that hung up, or was too slow, is no news.
             with contextlib.suppress(OSError), server.accept()[0] as connection:
-                head = read_until(b"\r\n\r\n", connection, REQUEST_SECONDS, REQUEST_BYTES)
+                reader = HeadReader(connection, REQUEST_SECONDS, REQUEST_BYTES)
+                request_line = reader.read_line()
+                reader.skip_head()
                 connection.settimeout(REQUEST_SECONDS)
-                connection.sendall(_answer(head, text))
+                connection.sendall(_answer(request_line, text))
             time.sleep(_PAUSE_SECONDS)
 
 
-def _answer(request: bytes, text: Callable[[], bytes]) -> bytes:
-    if request.startswith(b"GET /metrics "):
+def _answer(request_line: str, text: Callable[[], bytes]) -> bytes:
+    method, target, *_ = [*request_line.split(), "", ""]
+    if method == "GET" and target.partition("?")[0] == "/metrics":
         status, body = "200 OK", text()
-    elif request.startswith(b"GET "):
+    elif method == "GET":
         status, body = "404 Not Found", b""
     else:
         status, body = "501 Not Implemented", b""

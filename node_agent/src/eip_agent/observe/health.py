@@ -6,17 +6,18 @@ the agent ends, so that a restart changes nothing, and the next agent goes on fr
 
 from __future__ import annotations
 
-import re
 import shlex
 import socket
 import time
 from collections.abc import Sequence
 from functools import partial
+from http import HTTPStatus
 from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Callable, Optional
 from urllib.parse import urlsplit
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.http_head import HeadReader
 from eip_agent.calls.outcome import Outcome
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.settings import Settings
@@ -28,8 +29,7 @@ _NO_VALUE = "attribute does not exist"
 """What `attrd_updater --query` says where there is no value, in all versions. Its exit status does
 not tell: it is 78 or 105 then, and 105 also where it could not connect."""
 
-_STATUS_LINE = re.compile(rb"HTTP/1\.[01] [23][0-9][0-9] ")
-_STATUS_LINE_BYTES = 13
+_MAX_RESPONSE_HEAD_BYTES = 65536
 
 _ACTIVE, _NOT_ACTIVE = 0, (3, 4)
 """How `systemctl is-active` ends: 4 for a unit that there is not. Without systemd it ends by 1."""
@@ -165,7 +165,11 @@ def _is_active(command: Sequence[str], seconds: float) -> bool | None:
 def _http(url: str) -> Check:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    ask_for = f"GET {path} HTTP/1.0\r\nHost: {parts.netloc}\r\nUser-Agent: eip-agent\r\n\r\n"
+    # Some servers, such as Envoy, reject HTTP/1.0.
+    ask_for = (
+        f"GET {path} HTTP/1.1\r\nHost: {parts.netloc}\r\nUser-Agent: eip-agent\r\n"
+        "Accept: */*\r\nConnection: close\r\n\r\n"
+    )
     host, port = parts.hostname or "", parts.port or 80
     return lambda seconds: answers(host, port, ask_for.encode(), seconds)
 
@@ -182,16 +186,11 @@ def connects(host: str, port: int, seconds: float) -> bool:
 def answers(host: str, port: int, request: bytes, seconds: float) -> bool:
     """Whether an HTTP server answers 2xx or 3xx in time; the rest of the answer is not read."""
     deadline = time.monotonic() + seconds
-    answer = b""
     try:
-        with socket.create_connection((host, port), seconds) as channel:
-            channel.sendall(request)
-            while len(answer) < _STATUS_LINE_BYTES and time.monotonic() < deadline:
-                channel.settimeout(max(0.01, deadline - time.monotonic()))
-                part = channel.recv(_STATUS_LINE_BYTES - len(answer))
-                if not part:
-                    break
-                answer += part
+        with socket.create_connection((host, port), seconds) as connection:
+            connection.sendall(request)
+            reader = HeadReader(connection, deadline - time.monotonic(), _MAX_RESPONSE_HEAD_BYTES)
+            status = reader.read_status()
     except OSError:
         return False
-    return _STATUS_LINE.match(answer) is not None
+    return status is not None and HTTPStatus.OK <= status < HTTPStatus.BAD_REQUEST
