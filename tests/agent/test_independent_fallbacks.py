@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import json
+import subprocess
 import threading
+from typing import Any
 
 import pytest
+from agent.conclude.test_view import report
 from agent.fakes import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
 from agent.starts import in_background
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.doctor import region
 from eip_agent.observe.metadata import MetadataService
+from eip_agent.settings import Settings
 
 ROLES, ROLE = "security-credentials/", "security-credentials/node"
 BROKEN_ROLES: dict[str, dict[str, tuple[int, str] | None]] = {
@@ -94,3 +99,43 @@ def test_imds_is_read_again_after_it_returned_an_invalid_token(node: FakeNode) -
         service.public_ips()
     node.region.token, node.region.public_ips = "token", [PUBLIC_IP]
     assert service.public_ips() == (PUBLIC_IP,)
+
+
+def examine(node: FakeNode, **changes: str) -> dict[str, str]:
+    """Run the doctor's checks of AWS, and return each check's level."""
+    values: dict[str, Any] = {"endpoint_url": node.url, "function_url": node.url, **changes}
+    settings = Settings(cluster_id="web", metadata_endpoint=node.url, **values)
+    findings = region.examine(settings, None, {"report": report().to_detail()})
+    return {finding.check: finding.level for finding in findings}
+
+
+def test_doctor_checks_credentials_when_tags_cannot_be_read(node: FakeNode) -> None:
+    node.region.metadata_faults = {"tags/instance/": (500, "")}
+    levels = examine(node)
+    assert [levels.get(check) for check in ("Credentials", "Table", "Function URL")] == ["ok"] * 3
+
+
+def test_doctor_checks_the_function_url_when_both_endpoints_are_unreachable(node: FakeNode) -> None:
+    levels = examine(node, endpoint_url="http://127.0.0.1:1")
+    assert (levels["EventBridge endpoint"], levels.get("Function URL")) == ("failure", "ok")
+
+
+def test_doctor_does_not_blame_the_function_url_for_missing_credentials(node: FakeNode) -> None:
+    node.region.metadata_faults = BROKEN_ROLES["detached"]
+    levels = examine(node)
+    assert (levels["Credentials"], levels["Function URL"]) == ("failure", "note")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("path", [ROLE, "macs/"])
+def test_break_glass_prints_the_move_when_imds_and_corosync_hang(node: FakeNode, path: str) -> None:
+    node.start()
+    wait_until((node.folder / "state/last-known.json").exists, "the state is on disk")
+    node.stop()
+    node.region.metadata_faults, node.region.answer = {path: None}, "hang"
+    (node.folder / "cfgtool").write_text("#!/bin/sh\nexec sleep 600\n")
+    command = [node.python, "-m", "eip_agent", "break-glass", "--config", str(node.config)]
+    done = subprocess.run(
+        command, env=node.environment(), capture_output=True, text=True, timeout=60, check=True
+    )
+    assert "aws ec2 associate-address" in done.stdout

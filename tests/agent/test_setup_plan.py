@@ -199,3 +199,10 @@ def test_on_a_new_cluster_pacemaker_starts_the_address_itself() -> None:
     """So that a refusal of EC2 does not leave a first boot in maintenance mode."""
     steps = on_n1(plan("", eip=ELASTIC), {}).coming()
     assert ("--force-start" in typed(steps.before), steps.running) == (False, [])
+
+
+@pytest.mark.parametrize("service", ["app", "multiple-active-app"])
+def test_address_needs_ties_whatever_the_service_is_named(service: str) -> None:
+    it = plan(primitive("eip", "eip") + primitive(service, "Dummy"), eip=ELASTIC)
+    situation = Situation(it, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
+    assert situation._is_left("eip", service)  # noqa: SLF001

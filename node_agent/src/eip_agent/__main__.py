@@ -249,7 +249,7 @@ def _identity(metadata: MetadataService) -> Identity:
         try:
             return metadata.identity()
         except ExchangeError as error:
-            asking.failed(error.kind, str(error))
+            asking.failed(error.code, str(error))
             time.sleep(1.0)
 
 

@@ -39,7 +39,8 @@ def answer(**changes: Any) -> dict[str, Any]:
         "refused_starts": ["eip"],
         "failing_checks": ["unit web.service"],
     }
-    return said | changes
+    calls = changes.keys() & {"publishing", "reading", "looking", "metadata"}
+    return said | {"error_codes": dict.fromkeys(calls, "timeout")} | changes
 
 
 def test_the_page_says_what_is_wrong_before_all_else() -> None:

@@ -44,6 +44,7 @@ def agent_says(**changes: Any) -> dict[str, Any]:
         "version": __version__,
         "publishing": "ok",
         "reading": "ok",
+        "error_codes": {},
         "reports_sent": 3,
         "links": {"2": True},
         "refused_starts": [],
@@ -56,8 +57,12 @@ def agent_says(**changes: Any) -> dict[str, Any]:
     ("changes", "level", "says"),
     [
         ({"version": "0.0.9"}, "warning", "0.0.9 runs"),
-        ({"publishing": "refused: AccessDenied"}, "failure", "AccessDenied"),
-        ({"reading": "timeout: x"}, "failure", "timeout"),
+        (
+            {"publishing": "AccessDenied", "error_codes": {"publishing": "refused"}},
+            "failure",
+            "AccessDenied",
+        ),
+        ({"reading": "timeout: x", "error_codes": {"reading": "timeout"}}, "failure", "timeout"),
         ({"reports_sent": 0}, "failure", "has taken no report"),
         ({"links": {"2": False}}, "warning", "do not reach node 2"),
     ],

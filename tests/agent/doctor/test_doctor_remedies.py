@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+import errno
+import json
+import socket
+import ssl
+from collections.abc import Callable, Iterable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
+from agent.calls.test_aws import KEYS
+from agent.conclude.test_view import report
 from agent.doctor.doctor_samples import SETTINGS, bad
 from agent.doctor.test_doctor_node import agent_says
 from agent.fakes import FakeNode
+from agent.hostile import whole
 from botocore.session import Session
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.aws import Clock
+from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.errors import ErrorCode, classify_aws_error
 from eip_agent.calls.exchange import Exchange
 from eip_agent.doctor import local, region
 from eip_agent.doctor.finding import Finding
@@ -83,8 +93,8 @@ OF_DYNAMODB = {
     ],
 )
 def test_each_error_code_has_its_remedy(of: str, code: str, says: str) -> None:
-    assert says in remedy(f"refused: {code} some message", of)
-    assert says in remedy(f"refused: EventBridge did not take the entry: {code} x", of)
+    status, aws_code = (int(code[5:]), "") if code.startswith("HTTP ") else (400, code)
+    assert says in remedy(classify_aws_error(status, aws_code, "some message"), of)
 
 
 @pytest.mark.parametrize(
@@ -98,116 +108,148 @@ def test_no_error_of_the_services_own_models_is_left_out(
     for shape in model.error_shapes:
         code = shape.metadata.get("error", {}).get("code") or shape.name
         assert code in {**COMMON, **known}, f"{code} needs a row here"
-        assert remedy(f"refused: {code}", service) != UNKNOWN
+        assert remedy(classify_aws_error(400, code, ""), service) != UNKNOWN
 
 
-UNTRUSTED = "tls: x: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed"
 ON_GET_ITEM = (
     "User: arn:aws:sts::1:assumed-role/r/i-1 is not authorized to perform: dynamodb:GetItem"
 )
+DENIED, BAD_SIGNATURE = "AccessDeniedException", "InvalidSignatureException"
+
+
+def read_state(node: FakeNode) -> None:
+    settings = dataclasses.replace(SETTINGS, region="eu-central-1", endpoint_url=node.url)
+    keyring = Keyring(MetadataService(node.url), KEYS)
+    Exchange(settings, keyring, Clock()).get_status(consistent=True)
+
+
+def remedy_for(call: Callable[[], object], service: str) -> str:
+    """Return the remediation for the error that a call raises."""
+    with pytest.raises(ExchangeError) as caught:
+        call()
+    return remedy(caught.value.code, service)
 
 
 @pytest.mark.parametrize(
-    ("of", "trouble", "says"),
+    ("aws_code", "message", "says"),
     [
-        # A signature that is minutes off has the same code as a wrong key.
+        (BAD_SIGNATURE, "Signature expired: 20261129T100000Z is now earlier than", "set the clock"),
+        (BAD_SIGNATURE, "Signature not yet current", "set the clock"),
+        (BAD_SIGNATURE, "Credential should be scoped to a valid region", "correct `region`"),
+        (DENIED, f"{ON_GET_ITEM} because no identity-based policy allows", "NodePolicy"),
         (
-            DYNAMODB,
-            (
-                "refused: InvalidSignatureException Signature expired: 20261129T100000Z is now"
-                " earlier than 20261129T101000Z"
-            ),
-            "set the clock",
-        ),
-        (EVENTS, "refused: InvalidSignatureException Signature not yet current", "set the clock"),
-        (
-            EVENTS,
-            "refused: InvalidSignatureException Credential should be scoped to a valid region",
-            "correct `region`",
-        ),
-        (
-            EVENTS,
-            (
-                "refused: UnrecognizedClientException The security token included in the request is"
-                " invalid."
-            ),
-            "keys that this region knows",
-        ),
-        (
-            EVENTS,
-            "refused: ExpiredTokenException The security token included in the request is expired",
-            "have the keys renewed",
-        ),
-        (
-            DYNAMODB,
-            f"refused: AccessDeniedException {ON_GET_ITEM} because no identity-based policy allows",
-            "NodePolicy",
-        ),
-        (
-            DYNAMODB,
-            (
-                f"refused: AccessDeniedException {ON_GET_ITEM} with an explicit deny in a service"
-                " control policy"
-            ),
+            DENIED,
+            f"{ON_GET_ITEM} with an explicit deny in a service control policy",
             "denies dynamodb:GetItem",
         ),
         (
-            DYNAMODB,
-            f"refused: AccessDeniedException {ON_GET_ITEM} because no VPC endpoint policy allows",
+            DENIED,
+            f"{ON_GET_ITEM} because no VPC endpoint policy allows",
             "VPC endpoint's policy allow dynamodb:GetItem",
         ),
-        (
-            DYNAMODB,
-            "refused: AccessDeniedException KMS key: not authorized to perform: kms:Decrypt",
-            "kms:Decrypt",
-        ),
-        (DYNAMODB, "http: the state item cannot be read (KeyError: 'v')", "same version"),
-        (EVENTS, "throttled: HTTP 429", "quota"),
-        (EVENTS, "credentials: the metadata service has given none so far", "metadata service"),
-        (EVENTS, "dns: events.x: Name or service not known", "enableDnsSupport"),
-        (EVENTS, "connect: events.x: Network is unreachable", "give the subnet a route"),
-        (EVENTS, "connect: events.x: No route to host", "give the subnet a route"),
-        (EVENTS, "connect: events.x: Connection refused", "refused, not lost"),
-        (EVENTS, "connect: events.x took no connection within 0.5 s", "security groups let"),
-        (EVENTS, "timeout: events.x did not answer within 1.5 s", "security group"),
-        (EVENTS, "connection: Connection reset by peer", "end before the answer"),
-        (
-            EVENTS,
-            (f"{UNTRUSTED}: unable to get local issuer certificate (_ssl.c:992)"),
-            "ca-certificates",
-        ),
-        (
-            EVENTS,
-            (f"{UNTRUSTED}: certificate is not yet valid (_ssl.c:992)"),
-            "set the clock",
-        ),
-        (
-            EVENTS,
-            (f"{UNTRUSTED}: Hostname mismatch, certificate is not valid for 'x'. (_ssl.c:992)"),
-            "correct `endpoint_url`",
-        ),
-        (EVENTS, "tls: x: [SSL: WRONG_VERSION_NUMBER] wrong version number", "something else"),
-        (METADATA, "credentials: this instance has no IAM role", "attach an instance profile"),
-        (METADATA, "credentials: role 'r' has no usable keys", "still exist"),
-        (
-            METADATA,
-            "credentials: role 'r' gives no keys: AssumeRoleUnauthorizedAccess EC2 cannot assume",
-            "sts:AssumeRole",
-        ),
-        (METADATA, "http: the metadata service gives no token (403)", "--http-endpoint enabled"),
-        (METADATA, "http: the metadata service gives no token (400)", "`metadata_endpoint`"),
-        (METADATA, "http: the metadata service answers 401 to x", "`metadata_endpoint`"),
-        (METADATA, "http: the metadata service answers 404 to x", "`metadata_endpoint`"),
-        (METADATA, "http: the metadata service answers 503 to x", "it throttles"),
-        (METADATA, "http: the metadata service answers 500 to x", "stop and start"),
-        (METADATA, "http: the identity document cannot be read", "`metadata_endpoint`"),
-        (METADATA, "timeout: 169.254.169.254 did not answer within 1 s", "HopLimit to 2"),
-        (METADATA, "connect: 169.254.169.254: Connection refused", "HttpEndpoint"),
-        (METADATA, "connect: 169.254.169.254 took no connection within 1 s", "HttpEndpoint"),
+        (DENIED, "KMS key: not authorized to perform: kms:Decrypt", "kms:Decrypt"),
+        # Names that the user chose must not select the remediation.
+        (DENIED, ON_GET_ITEM.replace("/r/", "/kms/"), "NodePolicy"),
+        (DENIED, f"{ON_GET_ITEM} on resource: table/ExpiredToken", "NodePolicy"),
+        ("ResourceNotFoundException", "Table AccessDenied not found", "correct `table`"),
     ],
 )
-def test_where_the_code_does_not_tell_the_message_does(of: str, trouble: str, says: str) -> None:
-    assert says in remedy(trouble, of)
+def test_remediation_uses_the_aws_message_only_if_the_aws_code_is_ambiguous(
+    node: FakeNode, aws_code: str, message: str, says: str
+) -> None:
+    body = json.dumps({"__type": f"com.amazon#{aws_code}", "message": message}).encode()
+    node.region.mangle = lambda *_: iter([whole(400, body)])
+    assert says in remedy_for(lambda: read_state(node), DYNAMODB)
+
+
+@pytest.mark.parametrize(
+    ("response", "says"),
+    [
+        (whole(429, b""), "quota"),
+        (whole(200, b'{"Item": {}}'), "same version"),
+        (whole(200, b"<html>"), "something else than AWS"),
+        (b"", "end before the answer"),
+    ],
+)
+def test_remediation_matches_a_response_without_an_aws_code(
+    node: FakeNode, response: bytes, says: str
+) -> None:
+    node.region.mangle = lambda *_: iter([response])
+    assert says in remedy_for(lambda: read_state(node), DYNAMODB)
+
+
+def test_remediation_matches_the_error_of_a_rejected_eventbridge_entry(node: FakeNode) -> None:
+    node.region.answer = "reject"
+    settings = dataclasses.replace(SETTINGS, region="eu-central-1", endpoint_url=node.url)
+    exchange = Exchange(settings, Keyring(MetadataService(node.url), KEYS), Clock())
+    assert "AWS Health" in remedy_for(lambda: exchange.put_report("source", report()), EVENTS)
+
+
+def certificate_error(verify_code: int) -> ssl.SSLError:
+    error = ssl.SSLCertVerificationError(1, "certificate verify failed")
+    error.verify_code = verify_code
+    return error
+
+
+@pytest.mark.parametrize(
+    ("of", "error", "says"),
+    [
+        (EVENTS, socket.gaierror(socket.EAI_NONAME, "x"), "enableDnsSupport"),
+        (EVENTS, OSError(errno.ENETUNREACH, "x"), "give the subnet a route"),
+        (EVENTS, OSError(errno.EHOSTUNREACH, "x"), "give the subnet a route"),
+        (EVENTS, OSError(errno.ECONNREFUSED, "x"), "refused, not lost"),
+        (EVENTS, TimeoutError(), "security groups let"),
+        (EVENTS, certificate_error(20), "ca-certificates"),
+        (EVENTS, certificate_error(9), "set the clock"),
+        (EVENTS, certificate_error(62), "correct `endpoint_url`"),
+        (EVENTS, ssl.SSLError(1, "wrong version number"), "something else"),
+        (METADATA, OSError(errno.ECONNREFUSED, "x"), "HttpEndpoint"),
+        (METADATA, TimeoutError(), "HttpEndpoint"),
+    ],
+)
+def test_remediation_matches_the_error_of_a_failed_connection(
+    monkeypatch: pytest.MonkeyPatch, of: str, error: OSError, says: str
+) -> None:
+    monkeypatch.setattr(Channel, "_open", Mock(side_effect=error))
+    channel = Channel("http://127.0.0.1:1", 1.0, 1.0)
+    assert says in remedy_for(lambda: channel.request("GET", "/", None, {}), of)
+
+
+@pytest.mark.parametrize(
+    ("kind", "says"), [("timeout", "security group"), ("credentials", "metadata service")]
+)
+def test_remediation_follows_the_kind_if_there_is_no_specific_code(kind: str, says: str) -> None:
+    assert says in remedy(ExchangeError(kind, "x").code, EVENTS)
+
+
+@pytest.mark.parametrize(
+    ("path", "response", "says"),
+    [
+        ("credentials/", (404, ""), "attach an instance profile"),
+        ("credentials/node", (200, "{}"), "still exist"),
+        ("credentials/node", (200, '{"Code": "InstanceProfileNotFound"}'), "attach an instance"),
+        ("credentials/node", (200, '{"Code": "AssumeRoleUnauthorizedAccess"}'), "sts:AssumeRole"),
+        ("document", (403, ""), "--http-endpoint enabled"),
+        ("document", (400, ""), "`metadata_endpoint`"),
+        ("document", (401, ""), "`metadata_endpoint`"),
+        ("document", (404, ""), "`metadata_endpoint`"),
+        ("document", (503, ""), "it throttles"),
+        ("document", (500, ""), "stop and start"),
+        ("document", (200, "<html>"), "`metadata_endpoint`"),
+        ("document", None, "HopLimit to 2"),
+    ],
+)
+def test_remediation_matches_the_imds_response(
+    node: FakeNode, path: str, response: tuple[int, str] | None, says: str
+) -> None:
+    node.region.metadata_faults = {path: response}
+    service = MetadataService(node.url)
+    call = service.identity if path == "document" else service.credentials
+    assert says in remedy_for(call, METADATA)
+
+
+def test_remediation_is_generic_for_a_code_of_another_version() -> None:
+    assert remedy("added_later", EVENTS) == UNKNOWN
 
 
 def todo(findings: Iterable[Finding]) -> str:
@@ -217,17 +259,17 @@ def todo(findings: Iterable[Finding]) -> str:
 
 
 def test_what_the_running_agent_met_has_the_same_remedy() -> None:
-    for says, changes in (
-        ("correct `bus`", {"publishing": "refused: ResourceNotFoundException x"}),
-        ("have the keys renewed", {"reading": "refused: ExpiredTokenException x"}),
-        ("enableDnsSupport", {"publishing": "dns: x", "reports_sent": 0}),
+    for says, call, code in (
+        ("correct `bus`", "publishing", "not_found"),
+        ("have the keys renewed", "reading", "credentials_expired"),
+        ("enableDnsSupport", "publishing", "dns"),
     ):
-        assert says in todo(local.check_agent(agent_says(**changes)))
+        assert says in todo(local.check_agent(agent_says(error_codes={call: code})))
 
 
 def test_what_the_doctor_meets_itself_has_the_same_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     def refused(_self: Exchange, **_: Any) -> None:
-        raise ExchangeError("refused", "InvalidSignatureException Signature expired: x")
+        raise ExchangeError("refused", "x", ErrorCode.CLOCK_SKEW)
 
     monkeypatch.setattr(Exchange, "get_status", refused)
     findings: list[Finding] = []
@@ -262,7 +304,7 @@ def test_why_the_role_gives_no_keys_is_kept(
     with pytest.raises(ExchangeError) as caught:
         service.credentials()
     assert "AssumeRoleUnauthorizedAccess EC2 cannot assume the role." in str(caught.value)
-    assert "sts:AssumeRole" in remedy(str(caught.value), METADATA)
+    assert "sts:AssumeRole" in remedy(caught.value.code, METADATA)
 
 
 def test_which_proxy_counts_is_told() -> None:

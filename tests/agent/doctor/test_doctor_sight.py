@@ -25,8 +25,13 @@ def test_this_node_in_pacemakers_eyes() -> None:
     assert "exit status 4: Permission denied" in unknown[0][1]
 
 
-def sees(state: str = "online", looking: str = "ok", name: str = "n1") -> dict[str, Any]:
-    return {"looking": looking, "report": {"node_name": name, "pacemaker": {"state": state}}}
+def sees(state: str = "online", looking: str = "", name: str = "n1") -> dict[str, Any]:
+    codes = {"looking": "unreadable"} if looking else {}
+    return {
+        "looking": looking or "ok",
+        "error_codes": codes,
+        "report": {"node_name": name, "pacemaker": {"state": state}},
+    }
 
 
 @pytest.mark.parametrize(
@@ -44,7 +49,8 @@ def test_the_agent_must_see_what_the_doctor_sees(answer: dict[str, Any], says: s
     assert says in said
     assert bad(sight.judge_agents_sight(sees(), PacemakerView("online", "n1"))) == []
     assert bad(sight.judge_agents_sight(sees("offline"), PacemakerView("offline"))) == []
-    assert list(sight.judge_agents_sight({"report": None}, PacemakerView("online", "n1"))) == []
+    no_report = sees() | {"report": None}
+    assert list(sight.judge_agents_sight(no_report, PacemakerView("online", "n1"))) == []
 
 
 def test_names_are_told_as_pacemaker_says_them() -> None:

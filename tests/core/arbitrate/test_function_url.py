@@ -11,6 +11,7 @@ from core.harness import Cluster
 from core.observed import lines, metrics
 from eip_agent.calls.aws import FUNCTION_SECONDS, Clock, Credentials, Endpoint
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.errors import ErrorCode
 from eip_agent.calls.exchange import Exchange, status_in
 from eip_agent.settings import Settings
 from eip_contract.report import NodeReport
@@ -121,8 +122,9 @@ def test_what_is_no_report_is_refused_with_its_reason(
 def test_an_old_report_is_refused_by_the_url_as_by_the_bus(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n2", incarnation=3, seq=7))
-    with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7"):
-        tell(cluster, cluster.claims("n2", incarnation=2, seq=99))
+    with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7") as refused:
+        call(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
+    assert refused.value.code is ErrorCode.REPORT_SUPERSEDED
 
 
 def test_an_agent_reads_no_state_in_an_answer_without_one() -> None:

@@ -11,6 +11,7 @@ from typing import Any
 from eip_contract.document import MALFORMED, read_object
 from eip_contract.fields import MAX_COUNTER
 
+from eip_agent.answer.errors import RequestError
 from eip_agent.calls.sockets import read_until
 
 _ANSWER_SECONDS = 5.0
@@ -39,9 +40,9 @@ def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
         refused = isinstance(error, PermissionError)
         raise NoAnswerError(f"no agent answers on {path} ({error})", refused=refused) from error
     if answer.get("outcome") != "ok":
-        raise NoAnswerError(
-            f"the agent on {path} says: {answer.get('reason')!s:.200}", refused=True
-        )
+        message = f"the agent on {path} says: {answer.get('reason')!s:.200}"
+        refused = answer.get("error_code") == RequestError.PERMISSION_DENIED
+        raise NoAnswerError(message, refused=refused)
     unreadable = NoAnswerError(f"the answer on {path} cannot be read")
     try:
         report = answer.get("report")

@@ -8,6 +8,7 @@ from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Any, Callable
 
 from eip_agent import __version__
+from eip_agent.answer.errors import RequestError, build_error_response
 from eip_agent.answer.server import Alive
 from eip_agent.conclude.verdicts import Verdict, monitor_verdict, start_verdict
 from eip_agent.followup.clean_up import CleanUp
@@ -54,11 +55,11 @@ class Operations:
         if operation in ("status", "moved"):
             return self._describe() if operation == "status" else self._moved()
         if operation not in ("start", "stop", "monitor", "recall"):
-            return {"outcome": "error", "reason": "no such operation"}
+            return build_error_response(RequestError.UNKNOWN_OPERATION, "no such operation")
         if not isinstance(resource, str) or resource not in self._settings.resources:
             known = ", ".join(self._settings.resources)
             text = f"the agent watches {known}, not {resource!a}: see `resources` in its settings"
-            return {"outcome": "error", "reason": text}
+            return build_error_response(RequestError.UNKNOWN_RESOURCE, text)
         if operation == "start":
             return self._start(resource, _seconds(request.get("timeout_ms")), alive)
         # `recall` is the monitor of a resource agent that has no mark.
@@ -239,6 +240,16 @@ class Operations:
         last, board = self._reporter.last, self._board
         status = s.status
         second = (board.calling.trouble or "ok") if self._publisher.second else "none"
+        calls = {
+            "eventbridge": board.publishing,
+            "function_url": board.calling,
+            "looking": board.looking,
+            "reading": board.reading,
+            "metadata": board.asking_metadata,
+            "credentials": board.refreshing_credentials,
+            "keeping": board.keeping,
+            **({"publishing": board.publishing} if s.publish_trouble else {}),
+        }
         return {
             "outcome": "ok",
             "version": __version__,
@@ -246,6 +257,7 @@ class Operations:
             "reports_sent": self._publisher.sent_count,
             "passed_over": self._reporter.passed_over,
             "taken": self._taken(s.now),
+            "error_codes": {name: call.code for name, call in calls.items() if call.code},
             "publishing": s.publish_trouble or "ok",
             "ways": {"eventbridge": board.publishing.trouble or "ok", "function_url": second},
             "looking": s.pacemaker_trouble or "ok",

@@ -21,6 +21,7 @@ from typing import Any, Callable
 
 from eip_contract.document import read_object
 
+from eip_agent.answer.errors import RequestError, build_error_response
 from eip_agent.calls.outcome import Outcome
 from eip_agent.calls.sockets import peer_of, read_until
 
@@ -101,21 +102,23 @@ class LocalServer(threading.Thread):
 
     def _answer(self, connection: socket.socket) -> Mapping[str, Any]:
         if not self._may_ask(connection):
-            return {"outcome": "error", "reason": "only root and the cluster's users may ask"}
+            message = "only root and the cluster's users may ask"
+            return build_error_response(RequestError.PERMISSION_DENIED, message)
         line = read_until(b"\n", connection, _ASK_SECONDS, _MAX_LINE)
         connection.settimeout(_ASK_SECONDS)
         self._asking.pop(connection, None)
         try:
             request = read_object(line)
         except ValueError:
-            return {"outcome": "error", "reason": "the request is not one line of JSON"}
+            message = "the request is not one line of JSON"
+            return build_error_response(RequestError.MALFORMED_REQUEST, message)
         try:
             return self._reply_to(request, lambda: not _hung_up(connection))
         except Exception as error:  # noqa: BLE001 - whoever asks gets an answer, whatever fails here
             reason = f"{type(error).__name__}: {error}"[:200]
             text = "A request could not be answered"
             self._say(text, priority=LOG_WARNING, op=request.get("op"), reason=reason)
-            return {"outcome": "error", "reason": reason}
+            return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
     def _may_ask(self, connection: socket.socket) -> bool:
         _, uid, gid = peer_of(connection)

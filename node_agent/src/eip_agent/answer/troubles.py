@@ -18,11 +18,18 @@ _SENTENCES = {
     "passed_over": "the control plane had report {} of this node, ahead of the agent's own; it"
     " goes on above that",
 }
+_FACTS = ("endangered", "passed_over")
+"""Fields that hold a value if there is a problem. The other fields describe calls."""
+
+
+def has_error(answer: Mapping[str, Any], call: str) -> bool:
+    """Return True if the agent's status has an error code for this call."""
+    return call in answer["error_codes"]
 
 
 def wrong_with(answer: Mapping[str, Any], *keys: str) -> list[str]:
     """A sentence for each of these fields that tells of a trouble; `doctor` says the same."""
-    wrong = [key for key in keys if (answer.get(key) or "ok") != "ok"]
+    wrong = [key for key in keys if (answer.get(key) if key in _FACTS else has_error(answer, key))]
     return [_SENTENCES[key].format(answer[key], since=_for(answer, key)) for key in wrong]
 
 
@@ -46,15 +53,15 @@ def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
             f" look at the instance's tag eip-arbiter:cluster{_for(answer, 'unregistered')}"
         )
     ways = answer.get("ways", {})
-    if answer["publishing"] == "ok" and ways.get("eventbridge", "ok") != "ok":
+    if has_error(answer, "eventbridge") and not has_error(answer, "publishing"):
         yield f"EventBridge accepts no reports: {ways['eventbridge']}; the function URL does"
     yield from wrong_with(answer, "publishing", "reading")
 
 
 def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
-    pacemaker, looking = report["pacemaker"], answer.get("looking", "ok")
+    pacemaker, is_unreadable = report["pacemaker"], has_error(answer, "looking")
     yield from wrong_with(answer, "looking")
-    if pacemaker["state"] != "online" and not (looking != "ok" and pacemaker["state"] == "unknown"):
+    if pacemaker["state"] != "online" and not (is_unreadable and pacemaker["state"] == "unknown"):
         since = _for(answer, "pacemaker")
         yield f"this node is {pacemaker['state']} in Pacemaker{since}: it takes nothing over"
     yield from _of_resources(answer, report["resources"])
@@ -90,9 +97,9 @@ def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterat
         yield f"failing check: {name}"
     for name in answer["refused_starts"]:
         yield f"a refused start of {name} will be cleaned up"
-    url = answer.get("ways", {}).get("function_url", "none")
-    if url not in ("ok", "none"):
-        yield f"the function's URL did not take the last urgent report: {url}"
+    if has_error(answer, "function_url"):
+        message = answer["ways"]["function_url"]
+        yield f"the function's URL did not take the last urgent report: {message}"
     yield from wrong_with(answer, "passed_over")
 
 

@@ -20,14 +20,14 @@ from typing import Any, Protocol
 from eip_contract.document import read_object
 
 from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
+from eip_agent.calls.errors import ErrorCode, classify_aws_error, classify_function_error
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.calls.ways import Way, Ways
 from eip_agent.settings import Settings
 
-THROTTLED = ("Throttl", "TooManyRequests", "ProvisionedThroughputExceeded", "RequestLimitExceeded")
 FUNCTION_SECONDS = 9
 """The function behind the URL answers once EC2 has moved the address; Lambda ends it after this."""
-_OK, _TOO_MANY, _SERVER_ERROR = 200, 429, 500
+_OK, _SERVER_ERROR = 200, 500
 
 
 class Clock:
@@ -137,11 +137,12 @@ class Endpoint:
             decoded = read_object(answer)
         except ValueError as error:
             if status == _OK:
-                raise ExchangeError("http", f"the answer cannot be read: {error}") from error
+                message = f"the answer cannot be read: {error}"
+                raise ExchangeError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
             decoded = {}
         if status == _OK:
             return decoded
-        raise _refusal(status, decoded)
+        raise _refusal(self._service, status, decoded)
 
     def drop_ipv4(self) -> None:
         """Has no kept connection over IPv4 used again; from any thread."""
@@ -198,11 +199,13 @@ def sign(
     return signed
 
 
-def _refusal(status: int, answer: Mapping[str, Any]) -> ExchangeError:
-    code = str(answer.get("__type", "")).rpartition("#")[2] or f"HTTP {status}"
-    message = answer.get("message") or answer.get("Message") or ""
-    if code.startswith(THROTTLED) or status == _TOO_MANY:
+def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> ExchangeError:
+    error_type = str(answer.get("__type", "")).rpartition("#")[2]
+    message = str(answer.get("message") or answer.get("Message") or "")
+    classify = classify_function_error if service == "lambda" else classify_aws_error
+    code = classify(status, error_type, message)
+    if code is ErrorCode.THROTTLED:
         kind = "throttled"
     else:
         kind = "http" if status >= _SERVER_ERROR else "refused"
-    return ExchangeError(kind, f"{code} {message}".strip())
+    return ExchangeError(kind, f"{error_type or f'HTTP {status}'} {message}".strip(), code)

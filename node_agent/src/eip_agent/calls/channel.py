@@ -11,7 +11,6 @@ import functools
 import http.client
 import io
 import itertools
-import re
 import socket
 import ssl
 import time
@@ -19,7 +18,8 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from eip_agent.calls.sockets import read_until
+from eip_agent.calls.errors import ErrorCode, classify_connect_error, classify_tls_error
+from eip_agent.calls.http_head import HeadReader
 from eip_agent.calls.ways import source_towards
 
 NO_WAY = ("dns", "connect", "tls")
@@ -31,15 +31,27 @@ _MOST_GREETING_BYTES = 8192
 
 
 class ExchangeError(Exception):
-    """A call that brought no usable answer; `kind` is a short name for why.
+    """A call to AWS or IMDS that returned no usable response. The message is only for display.
 
-    Kinds: `dns`, `connect`, `timeout`, `connection`, `tls`, and for answers `throttled`, `http`,
-    `refused`, `credentials`.
+    Attributes:
+        kind: The stage that failed, which decides whether another endpoint is tried: `dns`,
+            `connect`, `tls`, `timeout` or `connection`; or, if there was a response, `throttled`,
+            `http`, `refused` or `credentials`.
+        code: The most specific known cause. It defaults to the code with the same name as `kind`.
     """
 
-    def __init__(self, kind: str, message: str) -> None:
+    def __init__(self, kind: str, message: str, code: ErrorCode | None = None) -> None:
         super().__init__(f"{kind}: {message}")
-        self.kind = kind
+        self.kind, self.code = kind, code or ErrorCode(kind)
+
+
+class _TunnelError(OSError):
+    """A proxy's refusal to open a tunnel."""
+
+    def __init__(self, status: int | None, status_line: str) -> None:
+        super().__init__(f"the proxy does not connect to it: {status_line[:80]!a}")
+        needs_password = status == http.HTTPStatus.PROXY_AUTHENTICATION_REQUIRED
+        self.code = ErrorCode.PROXY_AUTHENTICATION if needs_password else ErrorCode.PROXY_REJECTED
 
 
 class Channel:
@@ -157,19 +169,24 @@ class Channel:
 
     def _connect(self) -> None:
         host = f"{self.host} through the proxy" if self._proxy.hostname else self.host
+        proxy_code = ErrorCode.PROXY_UNREACHABLE if self._proxy.hostname else None
         try:
             self._connection.sock = self._open()
             self.peer = str(self._connection.sock.getpeername()[0])
         except socket.gaierror as error:
-            raise ExchangeError("dns", f"{host}: {error.strerror}") from error
+            raise ExchangeError("dns", f"{host}: {error.strerror}", proxy_code) from error
         except socket.timeout as error:
             text = f"{host} took no connection within {self._connect_seconds:g} s"
-            raise ExchangeError("connect", text) from error
+            raise ExchangeError("connect", text, proxy_code) from error
         except ssl.SSLError as error:
             self._connection.close()
-            raise ExchangeError("tls", f"{self.host}: {_told(error)}") from error
+            code = classify_tls_error(error)
+            raise ExchangeError("tls", f"{self.host}: {_told(error)}", code) from error
+        except _TunnelError as error:
+            raise ExchangeError("connect", f"{host}: {error}", error.code) from error
         except OSError as error:
-            raise ExchangeError("connect", f"{host}: {_told(error)}") from error
+            code = proxy_code or classify_connect_error(error)
+            raise ExchangeError("connect", f"{host}: {_told(error)}", code) from error
 
     def _open(self) -> socket.socket:
         """A new connection, to the first of a few addresses that takes one.
@@ -211,11 +228,12 @@ class Channel:
         """
         place = f"{self._name}:{self._connection.port}"
         sock.sendall(f"CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n\r\n".encode())
-        answer = read_until(b"\r\n\r\n", sock, self._read_seconds, _MOST_GREETING_BYTES)
+        reader = HeadReader(sock, self._read_seconds, _MOST_GREETING_BYTES)
+        status = reader.read_status()
+        if status is None or not http.HTTPStatus.OK <= status < http.HTTPStatus.MULTIPLE_CHOICES:
+            raise _TunnelError(status, reader.read_line())
+        reader.skip_head()
         sock.settimeout(self._connect_seconds)
-        line = answer.partition(b"\r\n")[0].decode("ascii", "replace")
-        if not re.match(r"HTTP/1\.[01] 2[0-9][0-9]\b", line):
-            raise OSError(f"the proxy does not connect to it: {line[:80]!a}")
 
 
 class _Timed(io.RawIOBase):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from http import HTTPStatus
 from typing import Any
 
 from eip_contract.document import MALFORMED
@@ -17,8 +18,9 @@ from eip_contract.state_item import (
     read_status,
 )
 
-from eip_agent.calls.aws import THROTTLED, Clock, Endpoint, Keys
+from eip_agent.calls.aws import Clock, Endpoint, Keys
 from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.errors import ErrorCode, classify_aws_error
 from eip_agent.settings import Settings
 
 
@@ -46,12 +48,20 @@ class Exchange:
                 code, message = failed["ErrorCode"], failed.get("ErrorMessage", "")
             except (LookupError, TypeError, AttributeError):
                 code, message = "?", ""
-            kind = "throttled" if str(code).startswith(THROTTLED) else "refused"
-            raise ExchangeError(kind, f"EventBridge did not take the entry: {code} {message}")
+            cause = classify_aws_error(HTTPStatus.OK, str(code), str(message))
+            kind = "throttled" if cause is ErrorCode.THROTTLED else "refused"
+            text = f"EventBridge did not take the entry: {code} {message}"
+            raise ExchangeError(kind, text, cause)
 
     def call_function(self, report: NodeReport) -> ClusterStatus | None:
         """Hands a report to the function's URL: no bus, no queue, and the state is the answer."""
-        return status_in(self._function.call("", report.to_detail()))
+        try:
+            return status_in(self._function.call("", report.to_detail()))
+        except ExchangeError as error:
+            # A newer report arrived first via EventBridge. The function URL itself works.
+            if error.code is ErrorCode.REPORT_SUPERSEDED:
+                return None
+            raise
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
         """The state from the table, or None if the control plane does not know the cluster."""
@@ -91,4 +101,4 @@ def status_in(answer: Mapping[str, Any]) -> ClusterStatus | None:
         return read_status(answer["Item"])
     except MALFORMED as error:
         text = f"the state item cannot be read ({type(error).__name__}: {error})"
-        raise ExchangeError("http", text) from error
+        raise ExchangeError("http", text, ErrorCode.STATE_UNREADABLE) from error

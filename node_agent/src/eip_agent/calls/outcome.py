@@ -15,7 +15,10 @@ class Outcome:
 
     def __init__(self, what: str, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
         self._what, self._say, self._system = what, say, system
-        self.trouble = ""
+        self.code, self.trouble = "", ""
+        """The code and the message of the last call's error. Both are empty after a success."""
+        self.on_failure: Callable[[], None] = lambda: None
+        """Called when the calls start to fail."""
         self._kind, self._said_at = "", float("-inf")
         self.since, self.succeeded_at = 0.0, float("-inf")
         """When the present trouble began, and when a call succeeded last."""
@@ -31,16 +34,20 @@ class Outcome:
         The kinds of one outage may alternate for a day.
         """
         now = self._system.monotonic()
-        if not self.trouble:
+        is_first = not self.code
+        if is_first:
             self.since = now
-        if not self.trouble or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
+        if is_first or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
             self._say(f"{self._what} fails", priority=LOG_WARNING, reason=message)
             self._kind, self._said_at = kind, now
-        self.trouble = message
+        self.code, self.trouble = kind, message or "unknown error"
+        if is_first:
+            self.on_failure()
 
     def succeeded(self) -> None:
         """Notes a success."""
         if self.trouble:
             seconds = f"{self._system.monotonic() - self.since:.1f}"
             self._say(f"{self._what} succeeds again", after_seconds=seconds)
+        self.code = ""
         self._kind, self.trouble, self.succeeded_at = "", "", self._system.monotonic()

@@ -52,14 +52,14 @@ def check_corosync(
         yield _quorum(nodes, values.get("quorum.two_node") == "1", quorum, policy)
 
 
-def without_vote(quorum: str) -> str:
+def without_vote(quorum: str) -> list[str]:
     """The members on which `corosync-quorumtool -s` shows no quorum device that votes."""
-    return " and ".join(name for casts, name in _VOTER.findall(quorum) if not casts)
+    return [name for casts, name in _VOTER.findall(quorum) if not casts]
 
 
 def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
     check, command = "Third vote", "eip-agent setup --third-vote"
-    if away := without_vote(quorum):
+    if away := " and ".join(without_vote(quorum)):
         todo = f"start eip-agent there and let it reach a current arbiter, or type: {command} off"
         yield failure(check, f"Do not stop a node now: the third vote is away on {away}", todo)
     if nodes != TWO_NODES:
@@ -185,7 +185,7 @@ def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
 def _complaints(cib: Cib) -> list[str]:
     """What `crm_verify` calls an error; none where the configuration is valid."""
     done = cib.ask("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
-    return (_LOGGED.findall(done.said) or [done.trouble()]) if done.status else []
+    return (_LOGGED.findall(done.said) or [" ".join(done.said.split())]) if done.status else []
 
 
 def _fencers(cib: Cib, view: PacemakerView) -> Iterator[Finding]:

@@ -69,7 +69,7 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
     findings += _about_the_cluster(settings, view, holders)
     findings += local.check_here(view)
     findings += region.examine(settings, fixed, answer) if usable else []
-    return sorted(findings, key=lambda finding: finding.check != "Cluster")
+    return sorted(findings, key=lambda finding: finding.check != region.CLUSTER_CHECK)
 
 
 def _about_the_cluster(

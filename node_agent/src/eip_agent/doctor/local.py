@@ -44,7 +44,7 @@ def _version(check: str, output: str, package: str) -> Finding:
 
 def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
     """Judges what the running agent says of itself."""
-    running = answer.get("version", "")
+    running, codes = answer.get("version", ""), answer["error_codes"]
     if running != __version__:
         text = f"version {running or 'unknown'} runs, but {__version__} is installed"
         yield warning("Agent", text, "systemctl restart eip-agent")
@@ -54,12 +54,12 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
         todo = "look at the clock, and whether another agent reports as this instance"
         yield warning("Agent", text, todo)
     for text in wrong_with(answer, "publishing"):
-        yield failure("Publishing", text, remedy(answer["publishing"], EVENTS))
+        yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
     for text in wrong_with(answer, "reading"):
-        yield failure("Reading the state", text, remedy(answer["reading"], DYNAMODB))
-    if answer["publishing"] == "ok" and answer["reports_sent"]:
+        yield failure("Reading the state", text, remedy(codes["reading"], DYNAMODB))
+    if "publishing" not in codes and answer["reports_sent"]:
         yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
-    elif answer["publishing"] == "ok":
+    elif "publishing" not in codes:
         text = "EventBridge has taken no report of this agent so far, nor refused one"
         yield failure("Publishing", text, "wait some seconds, then run doctor again")
     for text in wrong_with(answer, "keeping"):

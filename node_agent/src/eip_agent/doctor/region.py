@@ -23,6 +23,7 @@ from eip_contract.state_item import ClusterStatus
 from eip_agent.calls.aws import Clock, Credentials, Endpoint, Keys
 from eip_agent.calls.channel import Channel, ExchangeError
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.errors import ErrorCode
 from eip_agent.calls.exchange import Exchange
 from eip_agent.calls.ways import Ways, source_towards
 from eip_agent.doctor.addresses import CLUSTER_TAG, judge_addresses
@@ -32,11 +33,10 @@ from eip_agent.doctor.way import Facts, independent_of, judge_way
 from eip_agent.observe.metadata import Identity, Keyring, MetadataService
 from eip_agent.settings import Settings
 
+CLUSTER_CHECK = "Cluster"
 SERVICES = {"events": "EventBridge", "dynamodb": "DynamoDB"}
 Answer = Mapping[str, Any]
 """The running agent's status; empty without an agent."""
-_OVERTAKEN = "stale"
-"""The function's reason for refusing a report after which the agent has sent another."""
 _SENT_MEANWHILE = 1000
 """So many reports an agent cannot send while the doctor works."""
 
@@ -62,7 +62,8 @@ def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> li
     settings = dataclasses.replace(settings, region=region, domain=domain)
     reached = try_endpoints(findings, settings)
     if not reached:
-        return findings
+        # The function URL has its own host name and route, so it may work all the same.
+        return [*findings, try_second_way(settings, keyring, answer)]
     findings.append(judge_clock(next(iter(reached.values())).server_date, time.time()))
     status = _read_table(findings, settings, keyring)
     findings.append(try_second_way(settings, keyring, answer))
@@ -95,7 +96,7 @@ def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Chan
             try:
                 channel.request("GET", "/", None, {})
             except ExchangeError as error:
-                failed.append((str(error), remedy(str(error), service)))
+                failed.append((str(error), remedy(error.code, service)))
                 continue
             milliseconds = (time.monotonic() - began) * 1000
             text = f"{channel.host} answers in {milliseconds:.0f} ms"
@@ -118,12 +119,25 @@ def try_second_way(settings: Settings, keyring: Keys, answer: Answer) -> Finding
     try:
         Endpoint("lambda", "", settings, keyring, Clock()).call("", report)
     except ExchangeError as error:
-        if not str(error).startswith(_OVERTAKEN):
-            text = f"the function's URL does not take reports: {error}"
-            todo = "compare `function_url` with the stack's output FunctionUrl; the way there is"
-            todo += " the internet's, and the role needs the stack's node policy"
-            return warning(check, text, todo)
+        if error.code is not ErrorCode.REPORT_SUPERSEDED:
+            return _diagnose_function_url(check, error)
     return ok(check, "the function's URL takes reports and answers with the state")
+
+
+def _diagnose_function_url(check: str, error: ExchangeError) -> Finding:
+    """Blame the URL only if the error is evidence against the URL."""
+    if error.code is ErrorCode.CREDENTIALS:
+        return note(check, "not checked, because the doctor has no credentials")
+    if error.code is ErrorCode.THROTTLED:
+        message = f"the function URL responds, but it throttled the report: {error}"
+        return warning(check, message, "run doctor again; if this persists, check Lambda's quotas")
+    if error.code is ErrorCode.REPORT_REJECTED:
+        message = f"the function URL responds, but the arbiter rejected the report: {error}"
+        return warning(check, message, "check the arbitrate function's log")
+    text = f"the function's URL does not take reports: {error}"
+    todo = "compare `function_url` with the stack's output FunctionUrl; the way there is"
+    todo += " the internet's, and the role needs the stack's node policy"
+    return warning(check, text, CLOCK if error.code is ErrorCode.CLOCK_SKEW else todo)
 
 
 def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:
@@ -146,18 +160,24 @@ def source_of(peers: Iterable[str]) -> str:
 def _ask_metadata(
     findings: list[Finding], service: MetadataService, keyring: Keyring, settings: Settings
 ) -> Identity | None:
-    check, identity = "Metadata service", None
+    """Check the identity, the tag and the credentials. One failure does not skip the others."""
+    check = "Metadata service"
     try:
         identity = service.identity()
-        text = f"{identity.instance_id} in {identity.availability_zone}, by version 2"
-        findings.append(ok(check, text))
-        findings.append(_tag(service.tag(CLUSTER_TAG), settings.cluster_id))
-        findings.append(_credentials(keyring))
-        findings += _judge_boundary(settings.metadata_endpoint)
     except ExchangeError as error:
-        # What it answered before it failed is no news beside that.
-        findings[:] = [finding for finding in findings if finding.check != check]
-        findings.append(failure(check, str(error), remedy(str(error), METADATA)))
+        findings.append(failure(check, str(error), remedy(error.code, METADATA)))
+        with contextlib.suppress(ExchangeError):  # The checks of AWS report missing credentials.
+            keyring.refresh()
+        return None
+    text = f"{identity.instance_id} in {identity.availability_zone}, by version 2"
+    findings.append(ok(check, text))
+    try:
+        tag = service.tag(CLUSTER_TAG)
+    except ExchangeError:
+        tag = None  # The agent does not read tags, so a failover does not depend on them.
+    findings.append(_tag(tag, settings.cluster_id))
+    findings.append(_credentials(keyring))
+    findings += _judge_boundary(settings.metadata_endpoint)
     return identity
 
 
@@ -182,13 +202,13 @@ def _credentials(keyring: Keyring) -> Finding:
         keyring.refresh()
         expires_at = keyring.current().expires_at
     except ExchangeError as error:
-        return failure(check, str(error), remedy(str(error), METADATA))
+        return failure(check, str(error), remedy(error.code, METADATA))
     if expires_at is None:
         return note(check, "from the environment, not from the instance's role")
     left = expires_at - time.time()
     if left <= 0:
         text = "the role's keys in the metadata service have expired"
-        return failure(check, text, remedy(text, METADATA))
+        return failure(check, text, remedy(ErrorCode.CREDENTIALS_EXPIRED, METADATA))
     return ok(check, f"the role's keys are good for {left / 3600:.1f} hours")
 
 
@@ -225,16 +245,18 @@ def _read_table(
     try:
         status = exchange.get_status(consistent=True)
     except ExchangeError as error:
-        findings.append(failure("Table", str(error), remedy(str(error), DYNAMODB)))
+        findings.append(failure("Table", str(error), remedy(error.code, DYNAMODB)))
         return None
     findings.append(ok("Table", f"{settings.table} can be read"))
     try:
         # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
         for each in exchange.get_problems():
             text = f"{each['sentence']} {each['why']}".rstrip()
-            findings.append(note("Cluster", text, each["command"]))
+            findings.append(note(CLUSTER_CHECK, text, each["command"]))
     except ExchangeError as error:  # no failover needs the list
-        findings.append(note("Cluster", str(error), f"eip-arbiter status {settings.cluster_id}"))
+        findings.append(
+            note(CLUSTER_CHECK, str(error), f"eip-arbiter status {settings.cluster_id}")
+        )
     if status is None:
         text = f"no cluster {settings.cluster_id} is known; it becomes known with its first report"
         todo = f"start the agents; tag the address and the instances with {CLUSTER_TAG}"

@@ -12,7 +12,7 @@ from typing import Callable
 
 from eip_agent.calls.commands import COMMAND_SECONDS, ended
 from eip_agent.calls.outcome import Outcome
-from eip_agent.observe.pacemaker import NO_XML, own_nodes, parse_crm_mon
+from eip_agent.observe.pacemaker import is_xml, own_nodes, parse_crm_mon
 from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings
 
@@ -39,7 +39,7 @@ class Looking:
             name = seen.node_name
             self._say("Pacemaker gives this node another name", name=name, instead_of=node_name)
         if seen.state == "unknown" and done.status != 0:
-            reason = "" if seen.unreadable == NO_XML else seen.unreadable
+            reason = seen.unreadable if is_xml(done.output) else ""
             seen = dataclasses.replace(seen, unreadable=done.trouble(reason))
         return seen, done.output
 

@@ -17,6 +17,7 @@ from eip_contract.fields import INSTANCE_ID, IPV4
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.errors import ErrorCode, classify_imds_status
 from eip_agent.calls.ways import DEFAULT_DOMAIN, domain_of
 
 _TOKEN_SECONDS = 21_600
@@ -24,6 +25,10 @@ _OK, _UNAUTHORIZED, _NOT_FOUND = 200, 401, 404
 _MACS = "meta-data/network/interfaces/macs/"
 _ROLES = "meta-data/iam/security-credentials/"
 _SUCCESS = "Success"
+_ROLE_ERRORS = {
+    "AssumeRoleUnauthorizedAccess": ErrorCode.ROLE_NOT_ASSUMABLE,
+    "InstanceProfileNotFound": ErrorCode.NO_ROLE,
+}
 _TAGS = "meta-data/tags/instance/"
 _WORD = re.compile(r"[!-~]+\Z")
 
@@ -84,7 +89,8 @@ class _Session:
         if status == _NOT_FOUND and missing is not None:
             return missing
         if status != _OK:
-            raise ExchangeError("http", f"the metadata service answers {status} to {path}")
+            message = f"the metadata service answers {status} to {path}"
+            raise ExchangeError("http", message, classify_imds_status(status))
         return body.decode("utf-8", "replace")
 
     def _read(self, path: str) -> tuple[int, bytes]:
@@ -95,7 +101,8 @@ class _Session:
         headers = {"X-aws-ec2-metadata-token-ttl-seconds": str(_TOKEN_SECONDS)}
         status, body = self.channel.request("PUT", "/latest/api/token", None, headers)
         if status != _OK:
-            raise ExchangeError("http", f"the metadata service gives no token ({status})")
+            message = f"the metadata service gives no token ({status})"
+            raise ExchangeError("http", message, classify_imds_status(status))
         token = body.decode("ascii", "replace").strip()
         # A token that cannot be sent in a header never gets the 401 that would replace it.
         if not _WORD.match(token):
@@ -173,12 +180,13 @@ class MetadataService:
         """Keys of the instance's role; it is an error that it has none."""
         role = self._credential_session.get(_ROLES, missing="").strip()
         if not role:
-            raise ExchangeError("credentials", "this instance has no IAM role")
+            raise ExchangeError("credentials", "this instance has no IAM role", ErrorCode.NO_ROLE)
         try:
             raw = read_object(self._credential_session.get(_ROLES + role))
             if raw.get("Code", _SUCCESS) != _SUCCESS:
                 said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
-                raise ExchangeError("credentials", f"role {role!a} gives no keys: {said}")
+                code = _ROLE_ERRORS.get(str(raw["Code"]))
+                raise ExchangeError("credentials", f"role {role!a} gives no keys: {said}", code)
             expires = [int(number) for number in re.findall(r"\d+", _word(raw, "Expiration"))[:6]]
             return Credentials(
                 access_key=_word(raw, "AccessKeyId"),

@@ -19,7 +19,6 @@ RC_DISCONNECTED = 102
 
 INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
 UNHEARD, LOST, OUTVOTED = "-unheard", "outvoted", "eip-arbiter-outvoted"
-NO_XML = "crm_mon prints no XML"
 
 _MOVERS = ("heartbeat:awseip", "heartbeat:eip", "heartbeat:aws-vpc-move-ip", "suse:aws-vpc-move-ip")
 
@@ -30,12 +29,21 @@ _LATER = {"leading": "started", "incomplete": "stopped"}
 """What a part that runs alone is called here, and what it is once no more of it has come."""
 
 
+def is_xml(text: str) -> bool:
+    """Return True if a command's output is well-formed XML."""
+    try:
+        ET.fromstring(text)  # noqa: S314 - Pacemaker's own
+    except ET.ParseError:
+        return False
+    return True
+
+
 def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> PacemakerView:
     """Reads one output of `crm_mon -1 --output-as=xml`; whatever is unreadable is `unknown`."""
     try:
         root = ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
-        return PacemakerView(unreadable=NO_XML)
+        return PacemakerView(unreadable="crm_mon prints no XML")
     status = root.find("status")
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
         return PacemakerView(state="offline")

@@ -105,7 +105,7 @@ class Watchers:
     def _note_reading(self, seen: PacemakerView, *, gone: bool) -> None:
         if seen.state == "unknown":
             reason = seen.unreadable or "crm_mon gives no readable answer"
-            self._board.looking.failed(reason, reason)
+            self._board.looking.failed("unreadable", reason)
         elif seen.state == "offline" and not gone:
             self._board.looking.failed("offline", "crm_mon is not connected, but Corosync is there")
         else:
@@ -219,7 +219,7 @@ class Watchers:
         try:
             status = self._sources.arbiter.get_status(consistent=_starting(self._board.glance()))
         except ExchangeError as error:
-            self._board.reading.failed(error.kind, str(error))
+            self._board.reading.failed(error.code, str(error))
         else:
             self._board.reading.succeeded()
             self.state.take(status, began)
@@ -239,7 +239,7 @@ class Watchers:
         try:
             self._sources.keyring.refresh()
         except ExchangeError as error:
-            self._board.refreshing_credentials.failed(error.kind, str(error))
+            self._board.refreshing_credentials.failed(error.code, str(error))
             return self._settings.alert_seconds
         self._board.refreshing_credentials.succeeded()
         return self._settings.calm_seconds
@@ -250,7 +250,7 @@ class Watchers:
         try:
             ips = self._sources.metadata.public_ips()
         except ExchangeError as error:
-            self._board.asking_metadata.failed(error.kind, str(error))
+            self._board.asking_metadata.failed(error.code, str(error))
         else:
             self._board.asking_metadata.succeeded()
         if ips is not None and ips != self._board.glance().public_ips:

@@ -41,6 +41,8 @@ class Board:
         self.asking_metadata = Outcome("Asking the metadata service", say, system)
         self.refreshing_credentials = Outcome("Refreshing credentials", say, system)
         self.keeping = Outcome("Writing to the state folder", say, system)
+        # A report that could not be sent is due again sooner, so the main thread must wake up.
+        self.publishing.on_failure = self.calling.on_failure = self.know
         self.observer_wake = system.new_event()
         self.status_wake = system.new_event()
         self.metadata_wake = system.new_event()

@@ -124,7 +124,7 @@ class Publisher:
             try:
                 self._put(report)
             except ExchangeError as error:
-                self._outcome.failed(error.kind, str(error))
+                self._outcome.failed(error.code, str(error))
                 self.offer_second(report)
                 continue
             self._outcome.succeeded()

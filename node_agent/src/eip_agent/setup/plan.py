@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 import xml.etree.ElementTree as ET
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -182,7 +182,19 @@ class Plan:
                 )
 
     def ties(self, service: str) -> Iterator[Command]:
-        """Puts what is new where the service is: into its group, or else by constraints.
+        """Yield the commands that place the addresses, then those that set `multiple-active`."""
+        neighbors = yield from self._place_with(service)
+        yield from self._kept_good(neighbors)
+
+    def needs_ties(self, service: str) -> bool:
+        """Return True if a group or a constraint is missing between an address and the service."""
+        return any(self._place_with(service))
+
+    def _place_with(self, service: str) -> Generator[Command, None, list[str]]:
+        """Put each new address where the service is: into its group, or else by constraints.
+
+        Returns:
+            The other resources that start and stop with the addresses.
 
         Raises:
             RefusedError: there is no such service.
@@ -216,7 +228,7 @@ class Plan:
             elif not self._group_of(local_of(name)):
                 yield self._do("into", groups[name], local_of(name), "after", name)
         members = [m for g in groups.values() for m in self._members(g) if m not in groups]
-        yield from self._kept_good([*members, *map(local_of, locals_)])
+        return [*members, *map(local_of, locals_)]
 
     def _kept_good(self, names: list[str]) -> Iterator[Command]:
         """After a split-brain, only the second copy is to stop. That needs Pacemaker 2.1.3."""

@@ -118,8 +118,7 @@ class Situation:
     def _is_left(self, name: str, service: str) -> bool:
         if self.plan.kind(name) != "ours":
             return self.plan.kind(name) in ("", AWSEIP, MOVE_IP)
-        ties = replace(self.plan, resources=[name]).ties(service) if service != NONE else ()
-        return any("multiple-active" not in " ".join(each) for each in ties)
+        return service != NONE and replace(self.plan, resources=[name]).needs_ties(service)
 
     def _place(self, name: str, service: str) -> str:
         """The node that has an address and its service, or else this one."""

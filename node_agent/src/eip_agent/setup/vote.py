@@ -95,10 +95,12 @@ class ThirdVote(Setup):
             until(self._require_votes)
 
     def _require_votes(self) -> None:
-        late = without_vote(self._quorum())
-        if late and "(local)" not in late:
+        nodes = without_vote(self._quorum())
+        late = " and ".join(nodes)
+        # corosync-quorumtool appends "(local)" to the name of this node.
+        if nodes and not any(node.endswith("(local)") for node in nodes):
             raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
-        if late:
+        if nodes:
             raise NoAnswerError(
                 f"The third vote is not cast on {late}.\nThat agent or the stack is too old, or "
                 "they cannot reach each other. Correct that and type the command again.\n"

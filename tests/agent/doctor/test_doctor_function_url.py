@@ -1,0 +1,48 @@
+"""A report that a newer one has superseded is no evidence against the function URL."""
+
+from __future__ import annotations
+
+import pytest
+from agent.calls.test_aws import KEYS
+from agent.conclude.test_view import report
+from agent.fakes import FakeNode
+from agent.hostile import whole
+from eip_agent.calls.aws import Clock
+from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.exchange import Exchange
+from eip_agent.doctor.region import try_second_way
+from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.settings import Settings
+from eip_arbiter.aws import url_answer
+from eip_contract.report import ReportRejected
+
+
+def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring]:
+    """Make the fake function URL return the arbiter's real response for a rejected report."""
+    response = url_answer.of_refusal(ReportRejected(reason, message))
+    node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
+    settings = Settings(region="eu-central-1", function_url=node.url)
+    return settings, Keyring(MetadataService(node.url), KEYS)
+
+
+@pytest.mark.parametrize("message", ["3.6 is not newer than 3.7", "stale", "AccessDenied"])
+@pytest.mark.parametrize(
+    ("reason", "level", "remediation"),
+    [
+        ("stale", "ok", ""),
+        ("doubled", "ok", ""),
+        ("not_tagged", "warning", "check the arbitrate function's log"),
+        ("too_many", "warning", "run doctor again"),
+    ],
+)
+def test_doctor_rates_the_function_url_by_the_rejection_code(
+    node: FakeNode, reason: str, level: str, remediation: str, message: str
+) -> None:
+    finding = try_second_way(*reject(node, reason, message), {"report": report().to_detail()})
+    assert (finding.level, finding.todo.partition(";")[0]) == (level, remediation)
+
+
+def test_agent_counts_only_a_superseded_report_as_delivered(node: FakeNode) -> None:
+    assert Exchange(*reject(node, "stale", "x"), Clock()).call_function(report()) is None
+    with pytest.raises(ExchangeError):
+        Exchange(*reject(node, "not_tagged", "stale"), Clock()).call_function(report())
