@@ -16,6 +16,7 @@ from core.test_overlay import refuse
 from core.watch.watched import Forgetful, Heard, OnlyOne, writable
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.ports import MoveFailedError
 from eip_arbiter.watch.watching import Watch
 from eip_contract.report import NodeReport
 
@@ -248,7 +249,9 @@ def test_a_dry_run_counts_each_table_and_tells_of_a_limit_as_such(
     assert len(address.allocation_id.split(",")) == len(tables)
     there = overlaid.world.nodes["n2"].interface_id
     fault = aws.faults.set("throttle", service="ec2", operation="ReplaceRoute", resource=tables[1])
-    assert kinds.dry_run(address.allocation_id, there, "") == "RequestLimitExceeded"
+    with pytest.raises(MoveFailedError) as inconclusive:
+        kinds.dry_run(address.allocation_id, there, "")
+    assert inconclusive.value.code == "RequestLimitExceeded"
     fault.clear()
     assert kinds.dry_run(address.allocation_id, there, "") is None
 

@@ -89,7 +89,7 @@ def test_a_table_that_lost_its_tag_or_is_anothers_now_is_left_alone(
     tag(ec2, second, DECLARED, "another")
     with pytest.raises(MoveFailedError, match=f"{first}, {second} is not tagged") as refused:
         routes.associate(address.allocation_id, interface(cluster, "n2"), "")
-    assert refused.value.refused
+    assert refused.value.is_definite
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
 
 

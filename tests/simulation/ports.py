@@ -19,6 +19,7 @@ from eip_arbiter.ports import (
     NOTHING_SAID,
     Association,
     Committed,
+    FailureKind,
     LostRace,
     MoveFailedError,
     PauseSaid,
@@ -263,12 +264,12 @@ class ElasticIpPort(_Steps):
         self._come(region.rng.uniform(*region.move_seconds))
         if region.ec2.refused[interface_id] > 0:
             raise MoveFailedError(
-                "InvalidNetworkInterfaceID.NotFound", "it is not there", refused=True
+                "InvalidNetworkInterfaceID.NotFound", "it is not there", FailureKind.DENIED
             )
 
         def land() -> str:
             if not take and region.ec2.locate(allocation_id):
-                raise MoveFailedError(NOT_FREE, "it is with somebody", refused=True)
+                raise MoveFailedError(NOT_FREE, "it is with somebody", FailureKind.REJECTED)
             lag = region.rng.uniform(0.2, region.metadata_lag_seconds)
             done = region.ec2.associate(
                 self._loop.now,
@@ -309,7 +310,7 @@ class ElasticIpPort(_Steps):
             self.wait(self.invocation(), after_ms / 1000)
         invocation = self._come(region.rng.uniform(0.1, 0.4))
         if region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled", refused=True)
+            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         found = region.ec2.described(self._loop.now, allocation_id)
         self._gone(invocation)
         return found
@@ -318,7 +319,7 @@ class ElasticIpPort(_Steps):
         region, weather = self._region, self._region.weather
         if weather.strikes("ec2_error"):
             self.wait(invocation, region.rng.choice((0.3, EC2_CLIENT_SECONDS)))
-            raise MoveFailedError("RequestLimitExceeded", "throttled", refused=True)
+            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         if weather.strikes("ec2_late"):
 
             def land_late() -> None:

@@ -19,6 +19,7 @@ from eip_arbiter.ports import (
     NOTHING_SAID,
     Association,
     Committed,
+    FailureKind,
     LostRace,
     MoveFailedError,
     PauseSaid,
@@ -118,7 +119,7 @@ class CountedEc2(ElasticIpPort):
         if self._region.ec2.refusing:
             self._region.ec2.refusing -= 1
             self._come(0.3)
-            raise MoveFailedError("RequestLimitExceeded", "throttled once", refused=True)
+            raise MoveFailedError("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
         return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
 
     def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
@@ -126,7 +127,7 @@ class CountedEc2(ElasticIpPort):
         self._region.watch.record("ec2-call", call="dry-run", subject=interface_id)
         self._come(DRY_RUN_SECONDS)
         if self._region.weather.strikes("ec2_error"):
-            return "RequestLimitExceeded"
+            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         refused = self._region.ec2.refused[interface_id] > 0
         return "InvalidNetworkInterfaceID.NotFound" if refused else None
 
@@ -173,7 +174,7 @@ class RegionPorts(Ports):
     def _describe(self) -> None:
         self._come(0.1)
         if self._region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled")
+            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
 
 class Notices:
@@ -240,7 +241,7 @@ class Preflight(CountedEc2):
         self._region.watch.record("ec2-call", call="describe", subject=None)
         self._come(DESCRIBE_SECONDS)
         if self._region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled")
+            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
     def dry_run(self, allocation_id: str, interface_id: str, *place: str) -> str | None:
         """Why EC2 would refuse."""

@@ -12,7 +12,7 @@ from eip_arbiter.arbitrate.moving import WAY_OUT_MS, Mover
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, MoveFailedError
+from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, FailureKind, MoveFailedError
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -78,7 +78,7 @@ def test_after_a_minute_it_is_taken_off_by_its_recorded_association() -> None:
 def test_an_old_interface_without_the_tag_is_not_held_against_the_new_node() -> None:
     class Untagged(Ec2):
         def disassociate(self, association_id: str) -> None:
-            raise MoveFailedError(NOT_ALLOWED, association_id, refused=True)
+            raise MoveFailedError(NOT_ALLOWED, association_id, FailureKind.DENIED)
 
     ec2 = Untagged()
     with pytest.raises(MoveFailedError, match="not now"):
@@ -123,7 +123,7 @@ def test_what_somebody_got_meanwhile_is_not_taken(cluster: Cluster, local: Local
     )
     with pytest.raises(MoveFailedError) as refused:
         local.arbiter.floating_ips.associate(*there, take=False)
-    assert (refused.value.code, refused.value.refused) == (NOT_FREE, True)
+    assert (refused.value.code, refused.value.is_definite) == (NOT_FREE, True)
     assert not refused.value.is_denial
     assert cluster.world.holder() == "n1"
 
@@ -138,6 +138,13 @@ def test_a_server_error_is_no_refusal_whoever_gives_it(
     address = cluster.address
     assert (address.phase, cluster.holder) == (Phase.MOVING, "n2")
     assert address.denied_term != address.term, "EC2 never said no"
+
+
+KINDS = {
+    "RequestLimitExceeded": FailureKind.THROTTLED,
+    "UnauthorizedOperation": FailureKind.DENIED,
+    "DeadlineTooNear": FailureKind.NOT_SENT,
+}
 
 
 class Outage:
@@ -159,7 +166,7 @@ class Outage:
     ) -> str:
         if self.first:
             code, self.first = self.first, ""
-            raise MoveFailedError(code, "not now", refused=True)
+            raise MoveFailedError(code, "not now", KINDS[code])
         if self.real.locate(allocation_id) is not None:
             raise MoveFailedError("Unavailable", "nothing that is associated is moved")
         return self.real.associate(allocation_id, interface_id, private_ip, take=take, told=told)
@@ -242,7 +249,7 @@ class Unanswered(Outage):
         told: bool = False,
     ) -> str:
         if not take and self.real.locate(allocation_id):
-            raise MoveFailedError(NOT_FREE, "it is with somebody", refused=True)
+            raise MoveFailedError(NOT_FREE, "it is with somebody", FailureKind.REJECTED)
         association_id = self.real.associate(
             allocation_id, interface_id, private_ip, take=take, told=told
         )

@@ -13,6 +13,7 @@ from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.snapshot import Phase
 from eip_arbiter.looks import Ec2Word
+from eip_arbiter.ports import FailureKind, MoveFailedError
 from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
 from eip_arbiter.watch.watching import DRY_MS, IN_TURN, STUCK_MS, _in_turn, _is_moving
 
@@ -56,6 +57,8 @@ class Ec2:
 
     def dry_run(self, *_place: str) -> str | None:
         self.asked += 1
+        if self.code == "RequestLimitExceeded":
+            raise MoveFailedError(self.code, "throttled", FailureKind.THROTTLED)
         return self.code
 
 

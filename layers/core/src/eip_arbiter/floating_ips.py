@@ -31,7 +31,11 @@ class FloatingIps(Protocol):
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
     ) -> str | None:
-        """The code with which EC2 would refuse `associate`, or None."""
+        """Return the code with which EC2 would refuse `associate`, or None if it would accept it.
+
+        Raises:
+            MoveFailedError: The dry run was throttled or got no definite response.
+        """
 
     def disassociate(self, association_id: str) -> None:
         """Removes this association only; one that is gone already is no error."""

@@ -90,7 +90,7 @@ class Preflight(Protocol):
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
     ) -> str | None:
-        """Why EC2 would refuse to associate the address there, or None."""
+        """Make a dry run; see `FloatingIps.dry_run`."""
 
     def reached(self, cluster_id: str) -> Mapping[str, bool]:
         """Who reaches the addresses by routes, in sentences, each with whether that is fine."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Any, Protocol
 
 from eip_contract.report import NodeReport
@@ -160,7 +161,6 @@ class Association:
     private_ip: str
 
 
-THROTTLED = ("RequestLimitExceeded", "Throttling", "ThrottlingException")
 TAG_CLUSTER = "eip-arbiter:cluster"
 NOT_ALLOWED = "UnauthorizedOperation"
 """What EC2 answers if that tag is missing."""
@@ -172,25 +172,55 @@ NOT_CHANGED = "RoutesNotChanged"
 """Ours where EC2 said no to a change of route tables, and would whatever node it is for."""
 
 
-class MoveFailedError(Exception):
-    """EC2 refused or did not answer in time; `code` is EC2's, or the client's own error class.
+NO_TIME_LEFT = "DeadlineTooNear"
+"""The arbiter's own code for a call that it did not make because the call might end too late."""
 
-    `refused`: EC2 said no, so that nothing is under way there any more.
+
+class FailureKind(Enum):
+    """What a failed EC2 call means. `aws.ec2_calls.classify` assigns it to EC2's errors.
+
+    Attributes:
+        DENIED: EC2 refuses this node. Another node may be accepted.
+        REJECTED: EC2 refuses the call, and would refuse it for any node.
+        THROTTLED: EC2 did not run the call because of its rate limit.
+        NOT_SENT: No request that changes anything reached EC2.
+        UNKNOWN: EC2 gave no definite response. The call may have taken effect, or still may.
     """
 
-    def __init__(self, code: str, message: str, *, refused: bool = False) -> None:
+    DENIED = "denied"
+    REJECTED = "rejected"
+    THROTTLED = "throttled"
+    NOT_SENT = "not-sent"
+    UNKNOWN = "unknown"
+
+
+class MoveFailedError(Exception):
+    """An EC2 call failed or was not made.
+
+    Attributes:
+        code: EC2's error code, the name of the client's exception, or a code of this module.
+        kind: What the failure means. Callers decide by this field.
+    """
+
+    def __init__(self, code: str, message: str, kind: FailureKind = FailureKind.UNKNOWN) -> None:
         super().__init__(f"{code}: {message}")
         self.code = code
-        self.refused = refused
+        self.kind = kind
+
+    @property
+    def is_definite(self) -> bool:
+        """Return True if the call cannot take effect anymore, so that a retry need not wait."""
+        return self.kind is not FailureKind.UNKNOWN
+
+    @property
+    def is_permanent(self) -> bool:
+        """Return True if EC2 would refuse the same call again."""
+        return self.kind in (FailureKind.DENIED, FailureKind.REJECTED)
 
     @property
     def is_denial(self) -> bool:
-        """Whether EC2 will say no again, and another node may fare better.
-
-        It was asked, had time and calls left, and said no to this node.
-        """
-        for_any_node = (*THROTTLED, NOT_FREE, NOT_CHANGED, "DeadlineTooNear")
-        return self.refused and self.code not in for_any_node
+        """Return True if EC2 refuses this particular node."""
+        return self.kind is FailureKind.DENIED
 
 
 class Inventory(Protocol):

@@ -8,7 +8,14 @@ from dataclasses import dataclass
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Node, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, MoveFailedError
+from eip_arbiter.ports import (
+    NO_TIME_LEFT,
+    NOT_ALLOWED,
+    NOT_FREE,
+    Association,
+    FailureKind,
+    MoveFailedError,
+)
 
 TELLING_MS = 500
 """What is kept of the function's time for its line in the log."""
@@ -152,7 +159,7 @@ class Mover:
         if self.clock() + self.policy.ec2_call_ms > address.deadline_ms:
             # EC2 was not asked, so nothing can land: the next try need not wait for the deadline.
             text = "the time left does not cover the call"
-            raise MoveFailedError("DeadlineTooNear", text, refused=True)
+            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
         self._check_function_ends_after()
 
     def _check_function_ends_after(self) -> None:
@@ -163,6 +170,4 @@ class Mover:
         """
         ends_at_ms = self.clock() + self.policy.ec2_call_ms + TELLING_MS
         if self.ends_at_ms is not None and ends_at_ms > self.ends_at_ms:
-            raise MoveFailedError(
-                "DeadlineTooNear", "the function's time left does not cover the call"
-            )
+            raise MoveFailedError(NO_TIME_LEFT, "the function's time left does not cover the call")

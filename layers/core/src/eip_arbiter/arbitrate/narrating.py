@@ -8,8 +8,9 @@ from datetime import UTC, datetime
 
 from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Phase, Snapshot
+from eip_arbiter.ports import NO_TIME_LEFT
 
-_IN_WORDS = {"DeadlineTooNear": "the function had no time left"}
+_IN_WORDS = {NO_TIME_LEFT: "the function had no time left"}
 """For codes that are not EC2's."""
 EVERY_RESOURCE = "*"
 """The resource of a line of history that is about the whole cluster; no resource has this name."""

@@ -17,7 +17,7 @@ from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import THROTTLED, Committed, MoveFailedError, Store, Telemetry
+from eip_arbiter.ports import Committed, FailureKind, MoveFailedError, Store, Telemetry
 
 COMMITS_TRIED = 2
 
@@ -97,12 +97,12 @@ class Settler:
         lines = [narrating.not_at_once(e, address, error.code) for e in snapshot.waiting]
         told = self.outbox.put(lines)
         # What EC2 said to an earlier try must not stand for what it makes of this one.
-        before = address.denied_term if error.refused else 0
+        before = address.denied_term if error.is_definite else 0
         denied_term = address.term if error.is_denial else before
-        was_asked = error.code != "DeadlineTooNear"
-        throttled = (error.refused and error.code in THROTTLED) if was_asked else address.throttled
+        was_sent = error.kind is not FailureKind.NOT_SENT
+        throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
         again = replace(address, denied_term=denied_term, throttled=throttled)
-        tried = self._tried(snapshot, again, told, soon=error.refused)
+        tried = self._tried(snapshot, again, told, soon=error.is_definite)
         return tried or self.outbox.drop(snapshot, told)
 
     def _tried(

@@ -30,7 +30,14 @@ from eip_arbiter.aws.tags import (
     wrong_stack,
 )
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address
-from eip_arbiter.ports import NOT_ALLOWED, THROTTLED, Association, MoveFailedError, Tagged
+from eip_arbiter.ports import (
+    NO_TIME_LEFT,
+    NOT_ALLOWED,
+    Association,
+    FailureKind,
+    MoveFailedError,
+    Tagged,
+)
 from eip_arbiter.settings import EC2_AGAIN_SECONDS
 
 if TYPE_CHECKING:
@@ -69,7 +76,7 @@ class Ec2Addresses:
                 if name in self._refused_at:
                     break
                 text = f"no time is left to try by {name} after {errors[0]}"
-                raise MoveFailedError("DeadlineTooNear", text, refused=True)
+                raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
             try:
                 answer = call(name, once if errors else ask)
             except MoveFailedError as error:
@@ -114,8 +121,8 @@ class Ec2Addresses:
         call, codes = partial(self._call, allocation_id, private_ip, AllowReassociation=True), []
         for name in self._names(interface_id, instance_id):
             code: str | None = call(name, refused)
-            if code is None or code in THROTTLED:
-                return code
+            if code is None:
+                return None
             if code == NOT_ALLOWED:
                 self._refused_at[name] = time.monotonic()
             codes.append(code)

@@ -4,16 +4,47 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Any
 
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import (
+    BotoCoreError,
+    ClientError,
+    ConnectTimeoutError,
+    EndpointConnectionError,
+)
 
-from eip_arbiter.ports import THROTTLED, MoveFailedError
+from eip_arbiter.ports import NOT_FREE, FailureKind, MoveFailedError
 from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_PAUSE_SECONDS
 
-SERVER_ERROR = 500
-"""From this HTTP status on EC2 may have done it, whatever the code: a front end has none to give.
-https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html"""
+THROTTLING_CODES = (
+    "RequestLimitExceeded",
+    "Throttling",
+    "ThrottlingException",
+    "RequestThrottled",
+    "EC2ThrottledException",
+)
+
+
+def classify(error: ClientError | BotoCoreError) -> MoveFailedError:
+    """Convert a client's exception. This is the only place that classifies EC2's errors.
+
+    From HTTP status 500 on, EC2 may have run the call, whatever the code says. See
+    https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
+    """
+    if not isinstance(error, ClientError):
+        never_connected = isinstance(error, ConnectTimeoutError | EndpointConnectionError)
+        kind = FailureKind.NOT_SENT if never_connected else FailureKind.UNKNOWN
+        return MoveFailedError(type(error).__name__, str(error), kind)
+    code = error.response["Error"]["Code"]
+    status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+    if code in THROTTLING_CODES or status == HTTPStatus.TOO_MANY_REQUESTS:
+        kind = FailureKind.THROTTLED
+    elif status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.REQUEST_TIMEOUT:
+        kind = FailureKind.UNKNOWN
+    else:
+        kind = FailureKind.REJECTED if code == NOT_FREE else FailureKind.DENIED
+    return MoveFailedError(code, str(error), kind)
 
 
 def ask(call: Callable[..., Any], **parameters: Any) -> Any:
@@ -27,14 +58,15 @@ def ask(call: Callable[..., Any], **parameters: Any) -> Any:
         return once(call, **parameters)
     except MoveFailedError as error:
         first = error
-        if (first.refused and first.code not in THROTTLED) or time.monotonic() > again_until:
+        if first.is_permanent or time.monotonic() > again_until:
             raise
     time.sleep(EC2_PAUSE_SECONDS)
     try:
         return once(call, **parameters)
     except MoveFailedError as second:
         # The first one may still be under way where it was cut off, whatever EC2 says to this one.
-        second.refused = second.refused and first.refused
+        if not first.is_definite:
+            second.kind = FailureKind.UNKNOWN
         raise
 
 
@@ -47,35 +79,25 @@ def once(call: Callable[..., Any], **parameters: Any) -> Any:
     try:
         return call(**parameters)
     except (ClientError, BotoCoreError) as error:
-        raise failed(error) from error
+        raise classify(error) from error
 
 
 def refused(call: Callable[..., Any], **parameters: Any) -> str | None:
-    """The code with which EC2 would refuse a call, or None: a dry run always ends in an error.
+    """Make a dry run, and return the code with which EC2 would refuse the call, or None.
 
-    The code alone: EC2's text differs each time, and what lasts must look the same.
+    Only the code is returned, because EC2's message differs from call to call.
 
     Raises:
-        MoveFailedError: EC2 did not answer.
+        MoveFailedError: The dry run was throttled or got no definite response, so it shows nothing
+            about the real call.
     """
     try:
-        call(**parameters, DryRun=True)
-    except ClientError as error:
-        code = failed(error).code
-        return None if code == "DryRunOperation" else code
-    except BotoCoreError as error:
-        raise failed(error) from error
-    raise AssertionError("a dry run was carried out")
-
-
-def failed(error: ClientError | BotoCoreError) -> MoveFailedError:
-    """What a client's error means for a move."""
-    if isinstance(error, ClientError):
-        code = error.response["Error"]["Code"]
-        status = error.response["ResponseMetadata"]["HTTPStatusCode"]
-        refused = code in THROTTLED or status < SERVER_ERROR
-        return MoveFailedError(code, str(error), refused=refused)
-    return MoveFailedError(type(error).__name__, str(error))
+        once(call, **parameters, DryRun=True)
+    except MoveFailedError as error:
+        if not error.is_permanent:
+            raise
+        return None if error.code == "DryRunOperation" else error.code
+    raise AssertionError("a dry run always ends in an error")
 
 
 def listed(call: Callable[..., Any], what: str, **parameters: Any) -> list[Any]:

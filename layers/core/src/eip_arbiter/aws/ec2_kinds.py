@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Protocol
 
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_CHANGED, Association, MoveFailedError, Surveyed, Tagged
+from eip_arbiter.ports import (
+    NOT_CHANGED,
+    Association,
+    FailureKind,
+    MoveFailedError,
+    Surveyed,
+    Tagged,
+)
 
 
 class Kind(FloatingIps, Protocol):
@@ -95,4 +102,4 @@ class Kinds:
             if kind.knows(any_id):
                 return kind
         text = f"{any_id} is an overlay address, and OverlayAddresses of this stack is not yes"
-        raise MoveFailedError(NOT_CHANGED, text, refused=True)
+        raise MoveFailedError(NOT_CHANGED, text, FailureKind.REJECTED)

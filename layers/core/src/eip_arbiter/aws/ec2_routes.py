@@ -16,7 +16,14 @@ from eip_arbiter.aws.ec2_calls import listed, once, refused
 from eip_arbiter.aws.route_tables import KIND, Place, carried, reach, target, where
 from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES, declared, wrong_entries
 from eip_arbiter.aws.tags import wrong_stack
-from eip_arbiter.ports import NOT_CHANGED, THROTTLED, Association, MoveFailedError, Tagged
+from eip_arbiter.ports import (
+    NO_TIME_LEFT,
+    NOT_CHANGED,
+    Association,
+    FailureKind,
+    MoveFailedError,
+    Tagged,
+)
 from eip_arbiter.settings import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
 if TYPE_CHECKING:
@@ -78,8 +85,8 @@ class Ec2Routes:
             elsewhere = self._elsewhere(place, interface_id)
             left, make = elsewhere if told else place.tables, True
         except MoveFailedError as unseen:
-            if unseen.refused and unseen.code not in THROTTLED:
-                raise MoveFailedError(NOT_CHANGED, str(unseen), refused=True) from unseen
+            if unseen.is_permanent:
+                raise MoveFailedError(NOT_CHANGED, str(unseen), FailureKind.REJECTED) from unseen
             # EC2 does not tell. To set a route twice does no harm, but to make one that nobody
             # declares any more would.
             left, make = place.tables, False
@@ -97,17 +104,27 @@ class Ec2Routes:
         return where(place, self._seen(place))
 
     def dry_run(self, allocation_id: str, interface_id: str, *_place: str) -> str | None:
-        """One ReplaceRoute with DryRun for each table, all side by side."""
+        """Make one ReplaceRoute dry run for each table, in parallel.
+
+        A refusal for one table is definite even if EC2 does not respond for another.
+        """
         place = Place.of(allocation_id)
+        inconclusive: list[MoveFailedError] = []
 
         def refusal(table: str) -> str | None:
             route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
-            return refused(self._client.replace_route, **route)
+            try:
+                code = refused(self._client.replace_route, **route)
+            except MoveFailedError as error:
+                inconclusive.append(error)
+                return None
+            return code and f"{code} ({table})"
 
         with self._new_pool(min(len(place.tables), SIDE_BY_SIDE)) as pool:
-            codes = dict(zip(place.tables, pool.map(refusal, place.tables), strict=True))
-        of_all = next((code for code in codes.values() if code in THROTTLED), None)
-        return of_all or next((f"{code} ({table})" for table, code in codes.items() if code), None)
+            refusals = [each for each in pool.map(refusal, place.tables) if each]
+        if inconclusive and not refusals:
+            raise inconclusive[0]
+        return next(iter(refusals), None)
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """One DescribeRouteTables, and one call more for each prefix list."""
@@ -146,7 +163,7 @@ class Ec2Routes:
         try:
             answer = once(self._client.get_managed_prefix_list_entries, PrefixListId=destination)
         except MoveFailedError as error:
-            if not error.refused or error.code in THROTTLED:
+            if not error.is_permanent:
                 raise
             return f"its entries cannot be read: {error.code}"
         return wrong_entries(entry["Cidr"] for entry in answer["Entries"])
@@ -166,7 +183,7 @@ class Ec2Routes:
         if undeclared:
             tag = f"{DECLARED}{place.destination}={place.cluster}"
             text = f"{', '.join(undeclared)} is not tagged {tag} for this stack"
-            raise MoveFailedError(NOT_CHANGED, text, refused=True)
+            raise MoveFailedError(NOT_CHANGED, text, FailureKind.REJECTED)
         return tuple(
             name for name in place.tables if target(tables[name], place.destination) != interface_id
         )
@@ -182,7 +199,7 @@ class Ec2Routes:
         if not self._has_time(ends):
             # As before a call for an Elastic IP: an invocation that stalled must not act late.
             text = "the look at the route tables left no time for the change"
-            raise MoveFailedError("DeadlineTooNear", text, refused=True)
+            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
         with self._new_pool(min(len(tables), SIDE_BY_SIDE)) as pool:
             errors = pool.map(lambda t: self._lead(place, t, interface_id, ends, make), tables)
             answers = zip(tables, errors, strict=True)
@@ -222,10 +239,14 @@ def _unfinished(place: Place, failed: Mapping[str, MoveFailedError]) -> MoveFail
     """
     first = next(iter(failed.values()))
     is_of_node = len(failed) == len(place.tables) and "NetworkInterface" in first.code
+    if not all(error.is_definite for error in failed.values()):
+        kind = FailureKind.UNKNOWN
+    else:
+        kind = FailureKind.REJECTED if first.is_denial and not is_of_node else first.kind
     return MoveFailedError(
-        first.code if is_of_node or first.code in THROTTLED else NOT_CHANGED,
+        first.code if is_of_node or first.kind is FailureKind.THROTTLED else NOT_CHANGED,
         f"{', '.join(failed)} (of {len(place.tables)} tables) not changed: {first}",
-        refused=all(error.refused for error in failed.values()),
+        kind,
     )
 
 

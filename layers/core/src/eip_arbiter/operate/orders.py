@@ -34,6 +34,8 @@ from eip_arbiter.ports import MoveFailedError, StoreUnansweredError
 ORDER_MS = 600_000
 """The longest that Pacemaker may be at work for an order: a large database stops for minutes."""
 WAIT_SECONDS = 15
+FORCED_DRY_RUN_MS = 5_000
+"""A forced request starts no dry run later than this, so that a slow EC2 cannot use up its time."""
 
 Wait = Callable[[Case, Order, int], dict[str, Any]]
 """Gives an order's outcome, once it is over or at that time of the arbiter's clock."""
@@ -235,19 +237,34 @@ def _refuse_move(case: Case, wish: _Wish) -> None:
 
 
 def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
-    """Refuses unless EC2's dry run says yes to each address of the group."""
+    """Check with a dry run that EC2 would move each address of the group to the target.
+
+    Operators force a failover when AWS has problems, so `force` proceeds if a dry run gets no
+    definite response. It does not override a refusal, because the service would stop for nothing.
+
+    Raises:
+        RefusedError: EC2 would refuse a move, or gave no definite response and `force` is not set.
+    """
     target = wish.target
     for address in wish.case.group:
         index = address.private_ip_index
         code = f"it {lacks}" if (lacks := target.lacks(index)) and index is None else None
         # Pacemaker may bring a missing private address along, which only a person can know.
         private_ip = target.private_ip(0 if lacks else index)
+        is_out_of_time = wish.force and arbiter.clock() - wish.case.now_ms > FORCED_DRY_RUN_MS
         try:
-            code = code or arbiter.floating_ips.dry_run(
-                address.allocation_id, target.interface_id, private_ip, target.sole_instance
-            )
-        except MoveFailedError as unanswered:
-            code = unanswered.code
+            if not code and not is_out_of_time:
+                code = arbiter.floating_ips.dry_run(
+                    address.allocation_id, target.interface_id, private_ip, target.sole_instance
+                )
+        except MoveFailedError as error:
+            if error.is_permanent:
+                code = error.code
+            elif not wish.force:
+                raise RefusedError(
+                    f"EC2 gave no definite response to a dry run of moving {named(address)} to "
+                    f"{target.name}: {error.code}; nothing was done. Try again, or use `force`"
+                ) from error
         if code:
             said = f"EC2 would not move {named(address)} to {target.name}: {code}"
             raise RefusedError(f"{said}; nothing was done, `doctor` says more")

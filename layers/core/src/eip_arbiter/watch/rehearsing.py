@@ -17,7 +17,7 @@ from eip_arbiter.decision.outcome import Note
 from eip_arbiter.decision.snapshot import Address, Node
 from eip_arbiter.fleet import readiness
 from eip_arbiter.looks import Ec2Word, Preflight
-from eip_arbiter.ports import THROTTLED, MoveFailedError, Surveyed
+from eip_arbiter.ports import MoveFailedError, Surveyed
 from eip_arbiter.watch.comparing import elsewhere
 
 PER_MINUTE = 60
@@ -36,9 +36,14 @@ def without_mended(case: Case, ec2: Preflight) -> Note | None:
     """
     address, nodes = case.address, case.snapshot.nodes
     denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
-    if not (denied and address.is_denied and case.holder and _dry_run(ec2, address, case.holder)):
+    if not (denied and address.is_denied and case.holder):
         return None
-    mended = next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
+    try:
+        if not _dry_run(ec2, address, case.holder):
+            return None
+        mended = next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
+    except MoveFailedError:
+        return None  # The dry runs were inconclusive. The next check repeats them.
     answers = {i: answer for i, answer in address.answers.items() if i != mended}
     sentence = f"EC2 would move {address.public_ip} to {case.name(mended)} now"
     return Note("R031", sentence, (), answers, address.order) if mended else None
@@ -82,11 +87,8 @@ class Rehearsals:
             try:
                 if not self.has_time():
                     raise MoveFailedError("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
-                code = _dry_run(self.ec2, address, node)
-            except MoveFailedError as unanswered:
-                code, self.trouble = None, unanswered.code
-            if self.trouble or code in THROTTLED:
-                self.left, self.trouble = 0, self.trouble or str(code)
+                codes[node.instance_id] = _dry_run(self.ec2, address, node)
+            except MoveFailedError as inconclusive:
+                self.left, self.trouble = 0, inconclusive.code
                 break
-            codes[node.instance_id] = code
         return codes
