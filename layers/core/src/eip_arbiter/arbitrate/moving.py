@@ -20,6 +20,9 @@ from eip_arbiter.ports import (
 TELLING_MS = 500
 """What is kept of the function's time for its line in the log."""
 
+RESUMED_CALL_MS = 3_000
+"""The least function time that a resumed move needs for a call, which usually takes 1 s."""
+
 LOOK_AGAIN_MS, LEAST_PAUSE_MS = 1_000, 250
 """DescribeAddresses is eventually consistent: it may still tell of what was before an association.
 What it says against one is asked again after such a pause, or after what is left for one."""
@@ -67,7 +70,7 @@ class Mover:
         node = snapshot.nodes[address.holder or ""]
         lacks = node.lacks(address.private_ip_index)
         if lacks:
-            raise MoveFailedError("NoPrivateAddress", f"{node.name} {lacks}")
+            raise MoveFailedError("NoPrivateAddress", f"{node.name} {lacks}", FailureKind.NOT_SENT)
         private_ip = node.private_ip(address.private_ip_index)
         recorded_there = address.interface_id == node.interface_id
         found = self._find(address, private_ip) if look and recorded_there else None
@@ -124,8 +127,14 @@ class Mover:
         return is_off
 
     def _look(self, address: Address, after_ms: int = 0) -> Association | None:
-        self._check_function_ends_after()
-        return self.floating_ips.locate(address.allocation_id, after_ms)
+        self._check_function_time_left(address)
+        try:
+            return self.floating_ips.locate(address.allocation_id, after_ms)
+        except MoveFailedError as error:
+            if error.kind is not FailureKind.THROTTLED:
+                # A read changes nothing, and its failure says nothing about the target node.
+                error.kind = FailureKind.NOT_SENT
+            raise
 
     def _find(self, address: Address, private_ip: str) -> Association | None:
         """The association in its recorded place, if EC2 says that it is there."""
@@ -160,14 +169,20 @@ class Mover:
             # EC2 was not asked, so nothing can land: the next try need not wait for the deadline.
             text = "the time left does not cover the call"
             raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
-        self._check_function_ends_after()
+        self._check_function_time_left(address)
 
-    def _check_function_ends_after(self) -> None:
-        """Before each call: one that the function does not outlive is one that nobody tells of.
+    def _check_function_time_left(self, address: Address) -> None:
+        """Check that the function will still be running to log the result of an EC2 call.
+
+        The first attempt needs time for the slowest possible call, and otherwise leaves the move
+        to a later invocation. A resumed move needs only time for a usual call. Without that, a
+        delay that affects every invocation, such as a slow table, would block the move forever.
 
         Raises:
-            MoveFailedError: the function would end first.
+            MoveFailedError: Lambda might end the function during the call.
         """
-        ends_at_ms = self.clock() + self.policy.ec2_call_ms + TELLING_MS
-        if self.ends_at_ms is not None and ends_at_ms > self.ends_at_ms:
-            raise MoveFailedError(NO_TIME_LEFT, "the function's time left does not cover the call")
+        is_resumed = address.deadline_ms > address.changed_at_ms + self.policy.move_ms
+        needed_ms = (RESUMED_CALL_MS if is_resumed else self.policy.ec2_call_ms) + TELLING_MS
+        if self.ends_at_ms is not None and self.clock() + needed_ms > self.ends_at_ms:
+            text = "the function's time left does not cover the call"
+            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
