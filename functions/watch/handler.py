@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from typing import Any
 
 import boto3
 from eip_arbiter.assembly import assemble
@@ -11,6 +10,7 @@ from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_WATCH_CONFI
 from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
 from eip_arbiter.aws.ec2 import ec2_of
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.handlers.reconciler import ReconcilerHandler
 from eip_arbiter.settings import read_settings
 from eip_arbiter.watch.watching import Watch
 
@@ -32,11 +32,4 @@ watch = Watch(
     gauges=telemetry.gauges,
     options=settings.options,
 )
-
-
-def lambda_handler(event: Any, context: object) -> dict[str, int]:  # noqa: ARG001 - Lambda's form
-    """Looks once; what the schedule's event says does not matter.
-
-    An AWS error is raised: the next minute looks again, and `WatchAlarm` goes off after three.
-    """
-    return watch.run()
+lambda_handler = ReconcilerHandler(watch)

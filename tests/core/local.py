@@ -145,7 +145,20 @@ class Local:
             telemetry=self.told,
         )
         self._settled: Settled | None = None
-        self.arbiter: Arbiter = replace(assembled, announcer=Silent(), clock=lambda: self.now_ms)
+        self._arbiter = replace(assembled, announcer=Silent(), clock=lambda: self.now_ms)
+        self.timeouts_ms = {
+            name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
+            for name in ("Arbitrate", "Operate", "Watch")
+        }
+
+    @property
+    def arbiter(self) -> Arbiter:
+        """Return the arbiter of an invocation that starts now, with the template's time limit."""
+        return self._arbiter.within(self.timeouts_ms["Arbitrate"])
+
+    @arbiter.setter
+    def arbiter(self, arbiter: Arbiter) -> None:
+        self._arbiter = arbiter
 
     def hear(self, report: NodeReport, after_seconds: float = 0.1) -> None:
         """A report comes in, so long after what came before it."""
@@ -160,8 +173,9 @@ class Local:
         """An operator's request comes in."""
         self.wait(0.1)
         reader = DynamoDbFleet(self.dynamodb, self.settings.table_name)
-        verbs = Inspection(self.arbiter, reader, Ec2(self.ec2)).verbs()
-        return operate(self.arbiter, payload, invocation_id, verbs)
+        arbiter = self._arbiter.within(self.timeouts_ms["Operate"])
+        verbs = Inspection(arbiter, reader, Ec2(self.ec2)).verbs()
+        return operate(arbiter, payload, invocation_id, verbs)
 
     def announcer(self, aws: EmbeddedAws, **changes: Any) -> BusAndTopic:
         """The shipped announcer, with clients for the embedded AWS."""

@@ -9,16 +9,16 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import builders
 from core.local import Told
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.intake import Intake
 from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
 from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
 from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.handlers.api import ApiHandler
+from eip_arbiter.handlers.arbitration import ArbitrationHandler
 from eip_arbiter.looks import Outside, Seen
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.ports import Association, Surveyed, Tagged
@@ -26,6 +26,7 @@ from eip_contract.envelope import source_for
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
+from lambda_context import ACCOUNT, REGION, FakeLambdaContext
 from silent import Silent
 from simulation.memory_store import MemoryStore
 
@@ -33,17 +34,12 @@ ROOT = Path(__file__).parents[2]
 SCHEMA = json.loads((ROOT / "events" / "node-report.schema.json").read_text())
 
 
-ACCOUNT, REGION = "123456789012", "eu-central-1"
 OF_CLUSTER = {
     "web": [builders.instance_id(1), builders.instance_id(2)],
     "other": [builders.instance_id(5), builders.instance_id(6)],
 }
 STRANGER = builders.instance_id(9)
-CONTEXT = SimpleNamespace(
-    aws_request_id="request-1",
-    get_remaining_time_in_millis=lambda: 9_000,
-    invoked_function_arn=f"arn:aws:lambda:{REGION}:{ACCOUNT}:function:arbitrate",
-)
+CONTEXT = FakeLambdaContext(9_000)
 """What Lambda's runtime tells a handler of its invocation."""
 
 THOROUGH = settings(
@@ -145,23 +141,14 @@ class Region:
         detail = {**report.to_detail(), "cluster_id": cluster_id, "instance_id": instance}
         return envelope(instance, detail)
 
-    def intake(self) -> Intake:
-        """One that has not seen anybody yet."""
-        return Intake(clock=lambda: self.now_ms, tell=self.told.rejected)
-
-    def handle(self, event: Any, intake: Intake | None = None) -> None:
-        """As Lambda would call the handler, in an environment of its own unless it is said."""
-        HANDLERS["arbitrate"].intake = intake or self.intake()
-        HANDLERS["arbitrate"].arbiter = self.arbiter
-        HANDLERS["arbitrate"].telemetry = self.told
-        HANDLERS["arbitrate"].lambda_handler(event, CONTEXT)
+    def handle(self, event: Any) -> None:
+        """Invoke the arbitration handler in a new execution environment."""
+        ArbitrationHandler(self.arbiter)(event, CONTEXT)
 
     def operate(self, payload: Any) -> Any:
         """As an operator would invoke it."""
-        HANDLERS["operate"].arbiter = self.arbiter
-        HANDLERS["operate"].telemetry = SimpleNamespace(refused=lambda _why: None)
-        HANDLERS["operate"].inspection = Inspection(self.arbiter, reader=self, looks=self.ec2)
-        return HANDLERS["operate"].lambda_handler(payload, CONTEXT)
+        inspection = Inspection(self.arbiter, reader=self, looks=self.ec2)
+        return ApiHandler(inspection, lambda _message: None)(payload, CONTEXT)
 
     def clusters(self) -> frozenset[str]:
         """As the verb `list` asks for them."""
@@ -194,9 +181,6 @@ class Region:
     def holders(self) -> dict[str, str | None]:
         state = self.state()
         return {c: s.addresses["eip"].holder for c, s in state.items() if s is not None}
-
-
-HANDLERS: dict[str, Any] = {}
 
 
 def envelope(instance: str, detail: Any) -> dict[str, Any]:

@@ -7,8 +7,10 @@ from typing import Any
 
 import builders
 from eip_arbiter.arbitrate.intake import BURST
+from eip_arbiter.handlers.arbitration import ArbitrationHandler
 from fuzzing.from_schema import allowed_by
 from fuzzing.region import (
+    CONTEXT,
     JSON,
     OF_CLUSTER,
     SCHEMA,
@@ -169,9 +171,10 @@ def test_what_the_schema_allows_of_a_tagged_node_is_taken_in(detail: dict[str, A
 
 def test_a_flood_is_dropped_before_it_reaches_the_table() -> None:
     region, (_, flooder, *_) = Region(), OF_CLUSTER["web"]
-    intake, events = region.intake(), [region.event("web", flooder, 2) for _ in range(500)]
+    handler = ArbitrationHandler(region.arbiter)
+    events = [region.event("web", flooder, 2) for _ in range(500)]
     for event in events:
-        region.handle(event, intake)
+        handler(event, CONTEXT)
     snapshot = region.store.read("web")
     assert snapshot is not None
     report = snapshot.nodes[flooder].report

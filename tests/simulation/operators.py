@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.decision.snapshot import Order, Snapshot
-from eip_arbiter.operate.requests import RefusedError
 
 from simulation import standing_by, truth
 
@@ -27,9 +26,9 @@ def answer_is_true(
     """Refused: the state is as it was. Done: the history has it, with its author."""
     verb = payload["verb"]
     changed = [what for what in invocation.wrote if what in ("address", "pause")]
-    if isinstance(answer, RefusedError) and changed:
-        return f"{verb} was refused ({answer}), and yet the state was changed"
     outcome = answer.get("outcome") if isinstance(answer, dict) else ""
+    if outcome == "refused" and changed:
+        return f"{verb} was refused ({answer}), and yet the state was changed"
     if outcome not in DONE:
         return None
     # A line that waits in the state is on record: whoever comes next tells it.

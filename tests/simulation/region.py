@@ -6,25 +6,32 @@ Each invocation is a task that may crash or stall at any of its calls; `ports` c
 from __future__ import annotations
 
 import dataclasses
+import json
 import random
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Any
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.handlers.api import ApiHandler
+from eip_arbiter.handlers.arbitration import ArbitrationHandler
+from eip_arbiter.handlers.reconciler import ReconcilerHandler
+from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.ports import MoveFailedError
 from eip_arbiter.watch.watching import Watch as WatchFunction
-from eip_contract.report import NodeReport, ReportRejected
-from eip_contract.state_item import ClusterStatus
+from eip_contract.report import NodeReport
+from eip_contract.state_item import ClusterStatus, from_attribute, read_plain
+from lambda_context import FakeLambdaContext
 
-from simulation import versions
+from simulation import lambda_events, versions
 from simulation.clock import EPOCH_SECONDS, Loop
 from simulation.ec2 import ModelEc2
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.memory_store import MemoryStore, to_status
-from simulation.ports import EC2_CLIENT_SECONDS, FUNCTION_SECONDS
+from simulation.ports import EC2_CLIENT_SECONDS, FUNCTION_SECONDS, Ports
 from simulation.product import Settings
 from simulation.region_ports import (
     NotedStore,
@@ -110,6 +117,7 @@ class Region:
         self._statuses: dict[str, tuple[Snapshot | None, ClusterStatus | None]] = {}
         self.policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000))
         ports = RegionPorts(self)
+        self._seen_by_watch: dict[str, Any] = {}
         self.arbiter = Arbiter(
             store=ports,
             floating_ips=ports.floating_ips,
@@ -119,8 +127,46 @@ class Region:
             clock=self.clock_ms,
             announcer=Notices(self),
         )
-        self._seen_by_watch: dict[str, Any] = {}
         loop.at(WATCH_SECONDS * rng.random(), self._look)
+
+    @property
+    def arbiter(self) -> Arbiter:
+        """Return the deployed arbiter. Events reach it only through the shipped handlers."""
+        return self._arbiter
+
+    @arbiter.setter
+    def arbiter(self, arbiter: Arbiter) -> None:
+        self._arbiter, self._arbitration = arbiter, ArbitrationHandler(arbiter)
+
+    def _context(self, request_id: str = "") -> FakeLambdaContext:
+        """Return the Lambda context of the invocation that is running."""
+        invocation = current_invocation()
+        assert invocation is not None
+        remaining_seconds = invocation.started + FUNCTION_SECONDS - self.loop.now
+        return FakeLambdaContext(round(1000 * remaining_seconds), request_id)
+
+    def _handler_for(self, event: lambda_events.Event) -> Callable[[], Any]:
+        return lambda: self._arbitration(event, self._context())
+
+    def operate(
+        self, payload: dict[str, Any], request_id: str, respond: Callable[[Any, Invocation], None]
+    ) -> None:
+        """Invoke the API handler for an operator; `respond` gets the response or the error."""
+        inspection = Inspection(
+            self.arbiter, WatchMemory(self, self._seen_by_watch), Preflight(self)
+        )
+        ports = Ports(self)
+        handler = ApiHandler(
+            inspection,
+            log_refusal=lambda _message: None,
+            sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
+        )
+        self.call(lambda: handler(payload, self._context(request_id)), respond)
+
+    def publish_instance_state(self, instance_id: str, state: str) -> None:
+        """Put EC2's notification of an instance's new state on the bus."""
+        event = lambda_events.instance_state_event(instance_id, state, self.loop.now)
+        self.publish(self._handler_for(event))
 
     def set_policy(self, **times: int) -> None:
         """Deploys the arbiter with other times."""
@@ -176,8 +222,8 @@ class Region:
         self.loop.at(WATCH_SECONDS, self._look)
         memory = WatchMemory(self, self._seen_by_watch)
         preflight = Preflight(self)
-        function = WatchFunction(self.arbiter, preflight, memory, lambda _levels: None)
-        self.invoke(function.run, retries=0, seconds=WATCH_FUNCTION_SECONDS)
+        handler = ReconcilerHandler(WatchFunction(self.arbiter, preflight, memory, lambda _: None))
+        self.invoke(lambda: handler({}, self._context()), retries=0, seconds=WATCH_FUNCTION_SECONDS)
 
     def publish(self, handle: Callable[[], None]) -> None:
         """One event on a bus: lost, late, doubled, or delivered."""
@@ -215,16 +261,13 @@ class Region:
 
     def deliver(self, report: NodeReport) -> None:
         """A report comes in now, whatever the weather."""
-        self.invoke(lambda: self.arbiter.on_report(report, self._stamp()), retries=0)
+        self.invoke(self._handler_for(lambda_events.report_event(report, self.loop.now)), retries=0)
 
     def report(self, report: NodeReport) -> None:
         """A node's report reaches the bus."""
         self.watch.reported(self.watch.node(report.instance_id), report)
-        stamp = self._stamp()
-
-        def handle() -> None:
-            self.arbiter.on_report(self._as_read(report), stamp)
-
+        event = lambda_events.report_event(self._as_read(report), self.loop.now)
+        handle = self._handler_for(event)
         if report.instance_id in self._held:
             self._held[report.instance_id].append(handle)
         elif report.instance_id not in self._kept_back:
@@ -239,18 +282,10 @@ class Region:
         self.watch.reported(self.watch.node(report.instance_id), report)
         if self.keeps_back(report.instance_id):
             return  # what keeps a node's words back does so on every way
-        at_ms = int((self.loop.now + EPOCH_SECONDS) * 1000)
+        handle = self._handler_for(lambda_events.url_request(self._as_read(report), self.loop.now))
 
-        def handle() -> Snapshot | None:
-            try:
-                return self.arbiter.on_report(self._as_read(report), at_ms)
-            except ReportRejected as rejected:
-                self.arbiter.telemetry.rejected(rejected.reason, str(rejected))
-                return self.store.read(report.cluster_id) if rejected.reason == "doubled" else None
-
-        def done(answer: Any, _invocation: Invocation) -> None:
-            is_state = isinstance(answer, Snapshot)
-            self.loop.at(0.01, lambda: answered(self._as_status(answer) if is_state else None))
+        def done(response: Any, _invocation: Invocation) -> None:
+            self.loop.at(0.01, lambda: answered(self._status_in(response)))
 
         self.loop.at(
             self.rng.uniform(0.01, 0.05), lambda: self.call(handle, done, FUNCTION_SECONDS)
@@ -261,12 +296,14 @@ class Region:
         sent_at = self.watch.sent.get((report.instance_id, report.incarnation, report.seq))
         if sent_at is None:
             return  # it never left its node
-        stamp = self._stamp(sent_at)
-        self.invoke(lambda: self.arbiter.on_report(report, stamp), retries=0)
+        self.invoke(self._handler_for(lambda_events.report_event(report, sent_at)), retries=0)
 
-    def _stamp(self, at: float | None = None) -> int:
-        """The end of the second in which EventBridge takes an event."""
-        return (int((self.loop.now if at is None else at) + EPOCH_SECONDS) + 1) * 1000 - 1
+    def _status_in(self, response: Any) -> ClusterStatus | None:
+        """Return the state in a response of the function URL, or None for an error."""
+        if not isinstance(response, dict) or response["statusCode"] != HTTPStatus.OK:
+            return None
+        item = {k: from_attribute(v) for k, v in json.loads(response["body"])["Item"].items()}
+        return read_plain(versions.newer_item(item) if self.newer == versions.STACK else item)
 
     def hold(self, instance_id: str) -> list[Callable[[], None]]:
         """From now on the bus keeps all that a node says; returns where."""
@@ -299,8 +336,6 @@ class Region:
             try:
                 self._fail_if_down()
                 handle()
-            except ReportRejected as rejected:
-                self.arbiter.telemetry.rejected(rejected.reason, str(rejected))
             except (Killed, ServiceError, MoveFailedError):
                 if retries:
                     delay = self.rng.uniform(*RETRY_SECONDS)

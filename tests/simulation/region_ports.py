@@ -256,7 +256,7 @@ class WatchMemory:
 
     def __init__(self, region: Region, kept: dict[str, Any]) -> None:
         self._dynamodb = Ports(region)._dynamodb  # noqa: SLF001 - the same table
-        self._kept = kept
+        self._region, self._kept = region, kept
 
     def clusters(self) -> frozenset[str]:
         """The clusters that were looked at before."""
@@ -266,9 +266,18 @@ class WatchMemory:
         """None of them, so that each is read alone, in a call that the weather may strike."""
         return [Read(each, why="left out") for each in cluster_ids]
 
-    def newest(self, _cluster_id: str, _limit: int) -> tuple[HistoryEntry, ...]:
-        """The watch reads no history."""
-        return ()
+    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        """Return the newest history entries of a cluster, newest first."""
+
+        def query() -> tuple[HistoryEntry, ...]:
+            entries = [e for e in self._region.store.history.values() if e.cluster_id == cluster_id]
+            return tuple(sorted(entries, key=lambda e: (e.at_ms, e.version), reverse=True)[:limit])
+
+        return self._dynamodb(query)
+
+    def clear(self, _snapshot: Snapshot) -> bool:
+        """Fail, because no simulated operator removes a cluster."""
+        raise AssertionError("the simulation does not use `leave`")
 
     def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         """Nobody silences anything here."""

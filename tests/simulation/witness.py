@@ -30,7 +30,7 @@ class Witness(ToldByRegion, ToldByNodes):
             return  # the table that took it was lost meanwhile
         outcome = answer.get("outcome") if isinstance(answer, dict) else type(answer).__name__
         self.world.result.counts[f"order {verb} {outcome}"] += 1
-        if not isinstance(answer, dict) and outcome not in ("RefusedError", "Killed"):
+        if not isinstance(answer, dict) and outcome != "Killed":
             self.violate(f"operator_is_answered: {verb} of {order_id} ended with {answer!r}")
 
     def paused(self, cluster: SimulatedCluster, asked_at: float, answer: Any) -> None:

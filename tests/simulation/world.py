@@ -12,11 +12,10 @@ from typing import Any
 
 from eip_arbiter.decision.snapshot import Address
 from eip_arbiter.decision.snapshot import Node as NodeFacts
-from eip_arbiter.operate import operations
 
 from simulation import clock, operators, truth
 from simulation.acts import Scene
-from simulation.clock import EPOCH_SECONDS, Loop
+from simulation.clock import Loop
 from simulation.configuration import Configuration
 from simulation.ec2 import MEDDLED, Instance
 from simulation.event_log import EventLog
@@ -293,8 +292,7 @@ class World:
     def tell_instance_state(self, node: Node, state: str) -> None:
         """EC2 says on the default bus what becomes of an instance."""
         self.watch.instance_goes(node)
-        arbiter, said_at_ms = self.region.arbiter, int((self.loop.now + EPOCH_SECONDS) * 1000)
-        self.region.publish(lambda: arbiter.on_instance_state(node.instance_id, state, said_at_ms))
+        self.region.publish_instance_state(node.instance_id, state)
 
     def jump_arbiter_clock(self, seconds: float) -> None:
         """The functions' clock is set."""
@@ -338,8 +336,7 @@ class World:
                 return  # a table of before took it
             self.watch.ordered(number, verb, answer)
 
-        arbiter = self.region.arbiter
-        self.region.call(lambda: operations.operate(arbiter, payload, number), answered)
+        self.region.operate(payload, number, answered)
         if cancel_after:
             about = {"cluster": cluster.cluster_id, "resource": resource, "order": number}
             self.loop.at(cancel_after, lambda: self._operator_cancels(about, number))
@@ -355,8 +352,7 @@ class World:
             outcome = answer.get("outcome") if isinstance(answer, dict) else type(answer).__name__
             self.result.counts[f"cancel {outcome}"] += 1
 
-        arbiter = self.region.arbiter
-        self.region.call(lambda: operations.operate(arbiter, payload, f"c-{number}"), answered)
+        self.region.operate(payload, f"c-{number}", answered)
 
     def operator_pause(self, cluster: SimulatedCluster, *, again: bool = False) -> None:
         """An operator pauses a cluster for long; what is answered counts.
@@ -411,14 +407,14 @@ class World:
         self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
 
     def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:
-        arbiter, number = self.region.arbiter, f"request-{self.loop.events}"
+        number = f"request-{self.loop.events}"
         payload = {**payload, "by": f"op-{number}"}
 
         def told(answer: Any, invocation: Invocation) -> None:
             self.watch.check(operators.answer_is_true, payload, answer, invocation)
             answered(answer)
 
-        self.region.call(lambda: operations.operate(arbiter, payload, number), told)
+        self.region.operate(payload, number, told)
 
     def meddle(
         self, cluster: SimulatedCluster, node: Node, *, takes_off: bool, resource: str = ""

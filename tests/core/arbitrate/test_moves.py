@@ -79,10 +79,7 @@ def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    local.arbiter = local.arbiter.within(policy.ec2_call_ms + 499)
-    local.forget()
-    local.wait(-0.1)  # `hear` waits as long
-    local.hear(claim)
+    local.arbiter.within(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert "the function's time left does not cover the call" in str(local.told)
     assert cluster.world.holder() == "n1"

@@ -112,6 +112,5 @@ class TestDescriptionsLag:
         local.settle_on_n1(cluster)
         cluster.world.associate("n2")
         local.wait(65)
-        arbiter = local.arbiter.within(local.arbiter.policy.function_timeout_ms)
-        arbiter.on_report(cluster.runs("n1", public_ips=()), local.now_ms)
+        local.arbiter.on_report(cluster.runs("n1", public_ips=()), local.now_ms)
         assert cluster.world.holder() == "n1"

@@ -268,6 +268,11 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
     assert cluster.instance("n2") not in cluster.snapshot.nodes
 
 
+def long_running(local: Local) -> Arbiter:
+    """Return an arbiter that, like that of the per-minute check, can outlast a move's deadline."""
+    return local.arbiter.within(local.timeouts_ms["Watch"])
+
+
 class TestACallThatEndsAfterANewerGrantIsSettled:
     def overtaken(self, local: Local, cluster: Cluster, *, then: Callable[[], object]) -> None:
         """A failover of dead n1 to n2 with a slow call, during which it is ordered back to n1."""
@@ -281,7 +286,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
             then()
 
         slow = Meanwhile(local, meanwhile, slow=True)
-        arbiter = replace(local.arbiter, floating_ips=slow)
+        arbiter = replace(long_running(local), floating_ips=slow)
         arbiter.on_report(claim, local.now_ms)
 
     def test_is_put_right_by_whoever_made_it(
@@ -334,7 +339,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
             called.set()
             assert late_one_is_through.wait(30)
 
-        orders = replace(local.arbiter, floating_ips=Meanwhile(local, waits))
+        orders = replace(long_running(local), floating_ips=Meanwhile(local, waits))
         ordering = threading.Thread(
             target=lambda: answers.append(operate(orders, order, "request-1"))
         )
@@ -347,7 +352,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
 
         late = Meanwhile(local, overtakes, slow=True)
         since = aws.journal.now()
-        replace(local.arbiter, floating_ips=late).on_report(claim, local.now_ms)
+        replace(long_running(local), floating_ips=late).on_report(claim, local.now_ms)
         assert cluster.world.holder() == "n2", "the late call has taken it away"
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
         assert len(cluster.moves(since)) == 2, "its own call, and the order's"

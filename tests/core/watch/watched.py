@@ -14,9 +14,11 @@ from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.fleet.clusters import FleetReader
+from eip_arbiter.handlers.reconciler import ReconcilerHandler
 from eip_arbiter.looks import Seen
 from eip_arbiter.ports import Surveyed
 from eip_arbiter.watch.watching import Watch
+from lambda_context import FakeLambdaContext
 
 CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
 
@@ -86,7 +88,8 @@ class Watched:
 
     def look(self, after_seconds: float = 60) -> dict[str, int]:
         self.local.wait(after_seconds)
-        return self.watch.run()
+        context = FakeLambdaContext(self.local.timeouts_ms["Watch"])
+        return ReconcilerHandler(self.watch)({}, context)
 
     def calm(self, **of_n2: Any) -> None:
         """Both nodes report, as they do between two looks."""

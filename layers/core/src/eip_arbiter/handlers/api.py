@@ -1,0 +1,40 @@
+"""The handler for operators' requests. `events/invoke/` has sample payloads."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from eip_arbiter.handlers import LambdaContext
+from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.operate.operations import operate
+from eip_arbiter.operate.outcomes import Outcomes
+from eip_arbiter.operate.requests import RefusedError
+
+
+@dataclass(frozen=True)
+class ApiHandler:
+    """Handles direct invocations from the CLI, the dashboard and scripts.
+
+    Attributes:
+        inspection: The arbiter, and the readers for the table and EC2.
+        log_refusal: Logs the message of a refused request.
+        sleep: Waits for a number of seconds between two polls of a failover request.
+    """
+
+    inspection: Inspection
+    log_refusal: Callable[[str], None]
+    sleep: Callable[[float], None] = time.sleep
+
+    def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any]:
+        """Run one request and return its response. A refused request changes nothing."""
+        arbiter = self.inspection.arbiter.within(context.get_remaining_time_in_millis())
+        inspection = replace(self.inspection, arbiter=arbiter)
+        wait = Outcomes(arbiter, inspection.reader, self.sleep).wait
+        try:
+            return operate(arbiter, event, context.aws_request_id, inspection.verbs(), wait)
+        except RefusedError as refused:
+            self.log_refusal(str(refused))
+            return {"outcome": "refused", "sentence": str(refused)}

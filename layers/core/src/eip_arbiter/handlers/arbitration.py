@@ -1,0 +1,79 @@
+"""The handler for node reports and EC2 instance state changes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from eip_contract.envelope import (
+    is_url_request,
+    parse_envelope,
+    parse_instance_state,
+    parse_url_request,
+)
+from eip_contract.report import ReportRejected
+
+from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.arbitrate.intake import Intake
+from eip_arbiter.aws import url_answer
+from eip_arbiter.handlers import LambdaContext
+
+URL_SOURCE = "the function's URL"
+
+
+class ArbitrationHandler:
+    """Handles the events of one Lambda execution environment, which has its own rate limiter."""
+
+    def __init__(self, arbiter: Arbiter) -> None:
+        self._arbiter = arbiter
+        self._limiter = Intake(clock=arbiter.clock, tell=arbiter.telemetry.rejected)
+
+    def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
+        """Handle one EventBridge event or one request to the function URL.
+
+        A rejected event ends the invocation normally, because a retry would be rejected too.
+
+        Returns:
+            The HTTP response for a request to the function URL, and None for an event.
+
+        Raises:
+            StoreUnansweredError: DynamoDB failed. A report is not retried, because the node's next
+                report replaces it. EC2 sends a state change only once, so those events go to the
+                function `ArbitrateUrgent`, which Lambda retries twice.
+            MoveFailedError: EC2 did not describe an instance that reports for the first time.
+        """
+        arbiter = self._arbiter.within(context.get_remaining_time_in_millis())
+        if is_url_request(event):
+            account = context.invoked_function_arn.split(":")[4]
+            return self._respond(arbiter, event, account)
+        source = event.get("source") if isinstance(event, dict) else None
+        try:
+            if source == "aws.ec2":
+                arbiter.on_instance_state(*parse_instance_state(event))
+            else:
+                envelope = parse_envelope(event)
+                if not self._limiter.drops(envelope.report):
+                    arbiter.on_report(envelope.report, envelope.said_at_ms)
+        except ReportRejected as rejection:
+            self._log_rejection(rejection, ascii(source)[:120])
+        return None
+
+    def _respond(self, arbiter: Arbiter, request: dict[str, Any], account: str) -> dict[str, Any]:
+        """Apply a report sent to the function URL, and return the cluster's state or an error."""
+        try:
+            envelope = parse_url_request(request, account)
+            if self._limiter.drops(envelope.report):
+                too_many = ReportRejected("too_many", "the node reports too often")
+                return url_answer.of_refusal(too_many)
+            return url_answer.of_state(arbiter.on_report(envelope.report, envelope.said_at_ms))
+        except ReportRejected as rejection:
+            self._log_rejection(rejection, URL_SOURCE)
+            if rejection.reason == "doubled":
+                # The same report already arrived via EventBridge. The node still needs the result.
+                state = arbiter.store.read(envelope.report.cluster_id)
+                if state is not None:
+                    return url_answer.of_state(state)
+            return url_answer.of_refusal(rejection)
+
+    def _log_rejection(self, rejection: ReportRejected, source: str) -> None:
+        if self._limiter.is_told(source):
+            self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)

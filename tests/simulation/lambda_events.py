@@ -1,0 +1,58 @@
+"""The events that EventBridge and the function URL pass to the arbitration handler.
+
+Times are seconds since the start of the run.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from functools import lru_cache
+from typing import Any
+
+from eip_contract.envelope import source_for
+from eip_contract.report import DETAIL_TYPE, NodeReport
+from lambda_context import ACCOUNT, REGION
+
+from simulation.clock import EPOCH_SECONDS
+
+Event = dict[str, Any]
+
+
+def report_event(report: NodeReport, at: float) -> Event:
+    """Return the event for a report that EventBridge accepted at the given time."""
+    return {
+        "detail-type": DETAIL_TYPE,
+        "source": source_for("aws", REGION, ACCOUNT, report.instance_id),
+        "account": ACCOUNT,
+        "time": _timestamp(int(at + EPOCH_SECONDS)),
+        "detail": report.to_detail(),
+    }
+
+
+def instance_state_event(instance_id: str, state: str, at: float) -> Event:
+    """Return EC2's notification that an instance changed its state at the given time."""
+    return {
+        "detail-type": "EC2 Instance State-change Notification",
+        "source": "aws.ec2",
+        "account": ACCOUNT,
+        "time": _timestamp(int(at + EPOCH_SECONDS)),
+        "detail": {"instance-id": instance_id, "state": state},
+    }
+
+
+def url_request(report: NodeReport, at: float) -> Event:
+    """Return the request for a report that a node signed and sent to the function URL."""
+    session = f"arn:aws:sts::{ACCOUNT}:assumed-role/node/{report.instance_id}"
+    return {
+        "requestContext": {
+            "authorizer": {"iam": {"userArn": session}},
+            "timeEpoch": int((at + EPOCH_SECONDS) * 1000),
+        },
+        "body": json.dumps(report.to_detail()),
+    }
+
+
+@lru_cache(maxsize=4)
+def _timestamp(epoch_seconds: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(epoch_seconds))
