@@ -16,6 +16,7 @@ from lab.cluster.real import RealCluster
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.ways import AT_ONCE
 from lab.embedded.world import World
+from lab.limits import Allowance, Limit
 from lab.promises.draw import Kind, Plan
 from lab.promises.judge import Came, Promise
 from lab.promises.scene import GROUP, OTHER, PART, Scene
@@ -24,9 +25,6 @@ from lab.real_site import ALERT_AGENT, Place, install_agents, real_cluster
 from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, VIP
 
 TOKEN_MS = 1000
-TOLD_SECONDS = 13.0
-"""A node looks at its cluster each 10 s while nothing wakes it, and then reports."""
-ASKED_SECONDS = 25.0
 _HAS_ASKED = """
 cd /run/eip-agent/scheduler || exit
 epoch() { grep -o -m 1 ' epoch="[0-9]*"'; }
@@ -34,11 +32,10 @@ epoch() { grep -o -m 1 ' epoch="[0-9]*"'; }
     [ -z "$(find . -newermt '2 seconds ago')" ]
 """
 """Whether the agent's copy of the CIB is the present configuration, and it is done with it."""
-SILENT_SECONDS = 25.0
-"""An agent that has ended is told by its silence only: it promised a report in 10 s, and gets as
-much again."""
-STAYS_SECONDS, COMES_SECONDS, NEVER_SECONDS = 2.0, 45.0, 20.0
-"""How long to wait for what was promised, and for what was not."""
+STAYS_SECONDS = 2.0
+"""A node counts as serving once it has served for this long."""
+NEVER_SECONDS = 20.0
+"""How long a run watches for a failover that was predicted not to happen."""
 WHOLE_SECONDS = 120.0
 ROLE = (
     "acl role create eip-agent-role read xpath /cib write xpath /cib/configuration/constraints"
@@ -143,8 +140,11 @@ def wait_whole(lab: Lab) -> str:
     raise SpoiledError(said)
 
 
-def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
+def play(lab: Lab, plan: Plan) -> tuple[Promise, Came, list[Allowance]]:
     """One round on a cluster that is whole; afterwards it is whole again.
+
+    Returns:
+        The prediction, the result, and the allowances that the run waited for before it asked.
 
     Raises:
         SpoiledError: it was not whole to begin with, or has not become so.
@@ -168,26 +168,32 @@ def play(lab: Lab, plan: Plan) -> tuple[Promise, Came]:
                 # Together and apart at once: Pacemaker itself then keeps changing its mind.
                 if name != "another_with_it" or "never_with_another" not in plan.twists:
                     TWISTS[name](scene)
-            time.sleep(SILENT_SECONDS if "agent_ended" in plan.twists else TOLD_SECONDS)
+            has_no_agent = "agent_ended" in plan.twists
+            wait = Allowance.STOPPED_AGENT if has_no_agent else Allowance.STALE_READINESS
+            granted = [wait]
+            time.sleep(wait.seconds)
             scene.follow(lab.holder())  # a constraint may have moved the service
-            _await_answers(lab, [scene.holder, *scene.up])
+            if _await_answers(lab, [scene.holder, *scene.up]):
+                granted.append(Allowance.SLOW_SCHEDULER)
             meant = dataclasses.replace(lab, parts=_parts(lab, plan, scene.holder))
             promise = ask(meant, scene.holder, scene.up)
             came = _fail(meant, plan, scene, promise)
         wait_whole(lab)
     except (ClusterError, subprocess.SubprocessError, OSError, RuntimeError) as error:
         raise SpoiledError(f"{type(error).__name__}: {error}") from error
-    return promise, came
+    return promise, came, granted
 
 
-def _await_answers(lab: Lab, nodes: list[str]) -> None:
-    """On a busy machine the scheduler takes seconds to answer, and the agent pauses after each."""
-    deadline = time.monotonic() + ASKED_SECONDS
+def _await_answers(lab: Lab, nodes: list[str]) -> bool:
+    """Wait until each agent has run Pacemaker's scheduler, and return True if one had not yet."""
+    deadline, has_waited = time.monotonic() + Allowance.SLOW_SCHEDULER.seconds, False
     for node in nodes:
         while time.monotonic() < deadline and lab.cluster.node(node).pids("eip-agent"):
             if lab.cluster.run(node, ["sh", "-c", _HAS_ASKED], check=False).returncode == 0:
                 break
+            has_waited = True
             time.sleep(1.0)
+    return has_waited
 
 
 def _parts(lab: Lab, plan: Plan, holder: str) -> tuple[str, ...]:
@@ -250,7 +256,7 @@ def _fail(lab: Lab, plan: Plan, scene: Scene, promise: Promise) -> Came:
         scene.back.callback(lab.cluster.power_on, promise.holder)
     else:
         scene.back.callback(lab.cluster.start, promise.holder)
-    patience = NEVER_SECONDS if promise.not_ready else COMES_SECONDS
+    patience = NEVER_SECONDS if promise.not_ready else Limit.PREDICTED_FAILOVER.seconds
     since: float | None = None
     served: str | None = None
     while time.monotonic() < began + patience:

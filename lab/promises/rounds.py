@@ -16,7 +16,11 @@ from functools import partial
 from typing import Any
 
 from lab.cluster.crews import BrokenError, told_by
+from lab.limits import Suite, describe_usage, format_usage
 from lab.promises.draw import cluster_of, draw
+
+# A run asks for its prediction only once, so the result without a wait is unknown.
+_WAITED = "how many runs waited for the allowance before they asked for a prediction"
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -39,9 +43,17 @@ def run(arguments: argparse.Namespace) -> int:
     except BrokenError as error:
         print(f"the lab broke:\n{error}", file=sys.stderr)
         return 3
-    print(f"\n{_summary(outcomes)}; {time.monotonic() - began:.0f} s in all")
+    granted = Counter(key for outcome in outcomes for key in outcome.get("allowances_granted", ()))
+    print("", *format_usage(Suite.PREDICTIONS, granted, meaning=_WAITED), sep="\n")
+    print(f"\n{summarize(outcomes)}; {time.monotonic() - began:.0f} s in all")
     if arguments.json:
-        arguments.json.write_text(json.dumps({"seed": seed, "rounds": outcomes}, indent=2) + "\n")
+        document = {
+            "seed": seed,
+            "replays": count_replays(outcomes),
+            "allowances": describe_usage(Suite.PREDICTIONS, granted),
+            "rounds": outcomes,
+        }
+        arguments.json.write_text(json.dumps(document, indent=2) + "\n")
     return 1 if any(outcome["violations"] for outcome in outcomes) else 0
 
 
@@ -85,9 +97,21 @@ def _kind_of(outcome: dict[str, Any]) -> str:
     return f"{'red' if promise['not_ready'] else 'green'}/{came['node'] or 'none'}"
 
 
-def _summary(outcomes: list[dict[str, Any]]) -> str:
+def count_replays(outcomes: list[dict[str, Any]]) -> dict[str, int]:
+    """Return how many runs were replayed, by cause."""
+    is_slow = [replay["slow_machine"] for outcome in outcomes for replay in outcome["replays"]]
+    return {"slow_machine": sum(is_slow), "lab_failure": len(is_slow) - sum(is_slow)}
+
+
+def summarize(outcomes: list[dict[str, Any]]) -> str:
+    """Return one line that counts the predictions, the wrong predictions and the replays."""
+    replays = count_replays(outcomes)
     kinds = Counter(v.partition(":")[0] for o in outcomes for v in o["violations"][:1])
     promised = Counter(_kind_of(outcome).partition("/")[0] for outcome in outcomes)
     said = ", ".join(f"{number} {kind}" for kind, number in sorted(promised.items()))
     false = ", ".join(f"{number} false {kind}" for kind, number in sorted(kinds.items()))
-    return f"{len(outcomes)} rounds: {said}; {false or 'every promise came true'}"
+    return (
+        f"{len(outcomes)} rounds: {said}; {false or 'every promise came true'}; "
+        f"{replays['slow_machine']} replayed after a wrong prediction on a slow machine, "
+        f"{replays['lab_failure']} after a failure of the lab"
+    )

@@ -28,9 +28,14 @@ _TRIES = 2
 _SPOILED = (SpoiledError, ClusterError, RuntimeError, OSError, subprocess.SubprocessError)
 
 
+class SlowMachineError(SpoiledError):
+    """A prediction was wrong, but the machine was too slow for the result to count."""
+
+
 def rounds(plans: list[Plan], logs: Path | None) -> Iterator[dict[str, Any]]:
     """Plays these in order; those that follow each other on the same kind share a cluster."""
-    left, tries = list(plans), 0
+    left = list(plans)
+    replays: list[dict[str, Any]] = []
     while left:
         began = time.monotonic()
         try:
@@ -38,17 +43,18 @@ def rounds(plans: list[Plan], logs: Path | None) -> Iterator[dict[str, Any]]:
                 while left and left[0].kind == lab.kind:
                     began = time.monotonic()
                     told = _played(lab, left[0], logs)
-                    tries = 0
-                    yield _outcome(left.pop(0), began, told)
+                    earlier, replays = replays, []
+                    yield _outcome(left.pop(0), began, {**told, "replays": earlier})
         except _SPOILED as error:
             if not left:
                 return  # All was played: only the end of the last cluster went wrong.
-            tries += 1
-            if tries < _TRIES:
+            if len(replays) + 1 < _TRIES:
                 print(f"round {left[0].number}: {error}", flush=True)
+                is_slow = isinstance(error, SlowMachineError)
+                replays.append({"slow_machine": is_slow, "error": str(error)})
                 continue
-            tries = 0
-            yield _outcome(left.pop(0), began, {"violations": [f"spoiled: {error}"]})
+            told, replays = {"violations": [f"spoiled: {error}"], "replays": replays}, []
+            yield _outcome(left.pop(0), began, told)
 
 
 def _outcome(plan: Plan, began: float, told: dict[str, Any]) -> dict[str, Any]:
@@ -60,19 +66,21 @@ def _played(lab: Lab, plan: Plan, logs: Path | None) -> dict[str, Any]:
     """One round, judged.
 
     Raises:
-        SpoiledError: the cluster was not whole, or the machine too busy to keep any promise.
+        SpoiledError: The cluster was not healthy before or after the run.
+        SlowMachineError: A prediction was wrong while the AWS emulator responded too slowly.
     """
     with Pulse(lab.aws) as pulse:
-        promise, came = play(lab, plan)
+        promise, came, granted = play(lab, plan)
     twisted = plan.twists != ("nothing",)
     violations = judge(promise, came, plan.fault, twisted=twisted)
     if violations and pulse.was_late:
         late = f"the embedded AWS needed {pulse.worst_seconds:.1f} s for an answer"
-        raise SpoiledError(f"{late}; it would have been: {violations}")
+        raise SlowMachineError(f"{late}; it would have been: {violations}")
     if violations and logs is not None:
         lab.cluster.save_logs(logs / f"promise-{plan.number}")
     said = {"promise": dataclasses.asdict(promise), "came": dataclasses.asdict(came)}
-    return {**said, "violations": list(violations)}
+    waits = [allowance.key for allowance in granted]
+    return {**said, "violations": list(violations), "allowances_granted": waits}
 
 
 def main() -> int:

@@ -19,6 +19,7 @@ from lab.cluster import enclosure
 from lab.cluster.config import TWO_NODES
 from lab.cluster.crews import BrokenError, told_by
 from lab.embedded.ways import LAYOUTS
+from lab.limits import Suite, describe_usage, format_usage
 from lab.promises.rounds import run as run_promises
 from lab.rounds import show
 from lab.rounds.outcome import Outcome, from_json, to_json
@@ -100,12 +101,15 @@ def run(arguments: argparse.Namespace) -> int:
     print(f"\n{show.table(outcomes)}\n")
     if arguments.third_vote:
         print(f"{show.two_copies(outcomes)}\n")
+    used = show.count_allowances(outcomes)
+    print(*format_usage(Suite.FAULTS, used), "", sep="\n")
     print(f"{seconds:.0f} s in all; {f'VIOLATED in rounds {wrong}' if wrong else 'no violation'}")
     if arguments.json:
         document = {
             "seed": arguments.seed,
             "seconds": round(seconds, 1),
             "violated": wrong,
+            "allowances": describe_usage(Suite.FAULTS, used),
             "rounds": [{**to_json(o), "ok": o.ok} for o in outcomes],
         }
         arguments.json.write_text(json.dumps(document, indent=2) + "\n")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from lab.limits import Allowance
 from lab.rounds import route_faults
 from lab.rounds.network_faults import aws_cut, loss, metadata, partition
 from lab.rounds.node_faults import (
@@ -21,7 +22,6 @@ from lab.rounds.node_faults import (
 from lab.rounds.pacemaker_faults import acl_on, crm_mon
 from lab.rounds.place import Injection
 from lab.rounds.service_faults import service_fault, tampering
-from lab.rounds.story import LATE_SECONDS
 
 _TIMED_OUT, _DISCONNECTED = 124, 102
 _NOT_CONNECTED = """#!/bin/sh
@@ -52,7 +52,7 @@ INJECTIONS: Mapping[str, Injection] = {
     "aws_throttles": service_fault("throttle", "dynamodb", "ec2", "events"),
     "ec2_errors": service_fault("error", "ec2"),
     "events_lost": tampering(drop=0.5),
-    "events_late": tampering(duplicate=0.3, delay_seconds=LATE_SECONDS),
+    "events_late": tampering(duplicate=0.3, delay_seconds=Allowance.INJECTED_DELAY.seconds),
     "crm_mon_hangs": crm_mon("#!/bin/sh\nexec sleep 3600\n", _TIMED_OUT),
     "crm_mon_fails": crm_mon("#!/bin/sh\nexit 1\n", 1),
     "crm_mon_not_connected": crm_mon(_NOT_CONNECTED, _DISCONNECTED),

@@ -1,40 +1,22 @@
 """The invariants of the design, judged from outside: EC2's journal and Pacemaker's own log.
 
 Each is a function of a story that lists what is wrong, in sentences. The arbiter's history is only
-asked for what it owes: a sentence for each move, under a term that grows. What is forgiven is said
-where it is forgiven.
+asked for what it owes: a sentence for each move, under a term that grows. The limits and the
+allowances are in `lab.limits`.
 """
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 
+from lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from lab.rounds import vote_judge
 from lab.rounds.facts import Facts, Line, Move, Operation
-from lab.rounds.story import API_FAULTS, LOGGED_SECONDS, SPEECH_SECONDS, Story
+from lab.rounds.story import API_FAULTS, Story
 from spec.histories import NoHistoryError, read
 from spec.spinning import ModelError, missing_tools
 from spec.validate import validate
-
-GRANTED_SECONDS = 22.0
-"""A move's deadline of 10 s, resumed once."""
-
-JUST_NOW_SECONDS = 3.0
-"""What was granted may have been taken away while Pacemaker wrote the success down."""
-
-AGREE_SECONDS = 10.0
-"""After the last fault a refused change of a route is tried again within some seconds; one that EC2
-did not answer, after the move's deadline, and it changes all tables at once or none."""
-
-NEXT_SECONDS = 5.0
-"""A start and EC2's late descriptions: only then Pacemaker starts the group's next address."""
-
-TAKEN_OVER_SECONDS = 14.0
-"""Detection, election of a DC, answer time and start, twice over."""
-
-JOINING_SECONDS = 1.0
-"""A start and its refusal, and Pacemaker's stop after that."""
 
 MOVERS = ("Arbitrate", "ArbitrateUrgent", "Watch")
 NODES_MAY = ("events", "PutEvents"), ("dynamodb", "GetItem"), ("lambda", "InvokeFunctionUrl")
@@ -67,7 +49,7 @@ def moves_are_told(story: Story) -> Iterator[str]:
         grant = _grant_of(story.facts, move)
         if grant is None or grant.node != move.target:
             yield f"{_told(story, move)}, while the last grant before was {grant}"
-        elif move.at - grant.at > GRANTED_SECONDS:
+        elif move.at - grant.at > Limit.MOVE_AFTER_GRANT.seconds:
             yield f"{_told(story, move)}, {move.at - grant.at:.1f} s after its grant"
 
 
@@ -134,19 +116,17 @@ def one_move_a_fault(story: Story) -> Iterator[str]:
 def starts_succeed_where_granted(story: Story) -> Iterator[str]:
     """A start succeeds only on the node that EC2 has the address on: "Started" means it is there.
 
-    A node that was frozen is forgiven: its start may end long after it was true. So is one that was
-    granted the address while EC2 could not move it.
+    The exceptions are a node that had the IP when it froze, and a node that was granted the IP
+    while EC2 could not move it.
     """
     for operation in story.facts.operations:
         if operation.action != "start" or operation.rc != _OK:
             continue
-        node, at = operation.node, operation.at + LOGGED_SECONDS
-        was_there = node in (story.location_at(at), story.location_at(at - JUST_NOW_SECONDS))
-        frozen = any(
-            put.put_at <= at <= put.lifted_at + SPEECH_SECONDS
-            for put in story.puts_on(node, "freeze", "freeze_agent")
-        )
-        if not was_there and not frozen and not story.waits_for_ec2(node, at):
+        node, at = operation.node, operation.at + ROUNDING_SECONDS
+        just_before = at - story.allowances.extra_seconds(Allowance.GRANT_JUST_LOST)
+        if node in (story.location_at(at), story.location_at(just_before)):
+            continue
+        if not story.was_frozen_with_ip(node, at) and not story.waits_for_ec2(node, at):
             yield f"{node} started it while {story.location_at(at)} had the address"
 
 
@@ -159,11 +139,11 @@ def the_lost_is_taken_over(story: Story) -> Iterator[str]:
         return
     lasted = put.lifting_at - put.in_force_at
     long_enough = put.kind_name in ("power_loss", "kill_corosync", "kill_pacemaker", "freeze")
-    is_its_turn = lasted >= story.facts.turn * NEXT_SECONDS
+    is_its_turn = lasted >= story.facts.turn * story.allowances.extra_seconds(Allowance.GROUP_ORDER)
     due = (put.kind_name == "stop" and is_its_turn) or (
-        long_enough and lasted >= TAKEN_OVER_SECONDS
+        long_enough and lasted >= Limit.TAKEOVER.seconds
     )
-    if put.kind_name != "stop" and vote_judge.has_just_gained_quorum(story.facts, put.lifting_at):
+    if put.kind_name != "stop" and vote_judge.has_just_gained_quorum(story, put.lifting_at):
         return
     if due and not any(move.at <= put.lifting_at for move in story.facts.moves):
         yield f"nobody took over from {put.node} while {put} lasted"
@@ -174,8 +154,10 @@ def tables_agree(story: Story) -> Iterator[str]:
     facts = story.facts
     over = max((put.lifted_at for put in facts.puts), default=facts.began_at)
     stood_still = sum(end - begin for begin, end in facts.stalls)
+    limit = Limit.ROUTES_AGREE.seconds
+    limit += stood_still if story.allowances.allows(Allowance.LAB_STALL, stood_still) else 0.0
     for begin, end in facts.torn:
-        if end > max(begin, over) + AGREE_SECONDS + stood_still:
+        if end > max(begin, over) + limit:
             since, until = begin - facts.began_at, end - facts.began_at
             yield (
                 f"the route tables of {facts.resource} differed from {since:+.2f} to {until:+.2f} "
@@ -186,8 +168,12 @@ def tables_agree(story: Story) -> Iterator[str]:
 def all_is_well_again(story: Story) -> Iterator[str]:
     """I6: one node runs it, EC2 and the table have it there, and no failure or ban is left."""
     end = story.facts.end
+    # A run waits beyond the limit only in a layout in which a move cuts a node's path to AWS.
+    is_late = story.facts.mute and end.seconds > Limit.HEALTHY_IN_LAB.seconds
     if end.trouble:
         yield f"not whole after {end.seconds:.0f} s: {end.trouble}"
+    elif is_late and not story.allowances.allows(Allowance.NEW_PUBLIC_ADDRESS):
+        yield f"healthy only after {end.seconds:.0f} s"
     if len(end.started_on) != 1 or {end.ec2_holder, end.table_holder} != {*end.started_on}:
         yield (
             f"it runs on {' '.join(end.started_on) or 'nobody'}, EC2 has it on "
@@ -210,10 +196,8 @@ def functions_do_not_fail(story: Story) -> Iterator[str]:
     for at, error in story.facts.function_errors:
         if story.stalled(at):
             lost += 1
-        elif any(
-            put.kind_name in API_FAULTS
-            and put.put_at <= at
-            and put.lifted_at + SPEECH_SECONDS >= at
+        elif story.allowances.allows(Allowance.AWS_FAULT) and any(
+            put.kind_name in API_FAULTS and put.put_at <= at <= story.reconnected_at(put.lifted_at)
             for put in story.facts.puts
         ):
             lost += error.startswith("Arbitrate:")
@@ -271,20 +255,30 @@ INVARIANTS: Mapping[str, Invariant] = {
 }
 
 
-def judge(facts: Facts) -> tuple[str, ...]:
-    """All that was wrong in a round, each with the name of the invariant that it violates.
+def judge(facts: Facts, allowances: AllowanceLedger | None = None) -> tuple[str, ...]:
+    """Return the violations of a run, each prefixed with the name of its invariant.
 
-    What is wrong with the cluster's other addresses has their names.
+    A violation that concerns only another IP of the cluster ends with that IP's resource name.
+
+    Args:
+        facts: What happened in the run.
+        allowances: Counts the allowances that the invariants needed.
     """
-    found = list(_judged(facts))
-    forgiven = healthy_service_is_left_alone.__name__ if _claimed_in_a_heal(facts) else "-"
+    ledger = allowances or AllowanceLedger()
+    found = _evaluate(Story(facts, ledger), INVARIANTS)
+
+    def later_ip_is_left_alone(story: Story) -> Iterator[str]:
+        if not _claimed_in_a_heal(facts, ledger):
+            yield from healthy_service_is_left_alone(story)
+
+    invariants = {**INVARIANTS, healthy_service_is_left_alone.__name__: later_ip_is_left_alone}
     for other in facts.others:
-        of_other = [it for it in _judged(other) if it not in found and not it.startswith(forgiven)]
+        of_other = [it for it in _evaluate(Story(other, ledger), invariants) if it not in found]
         found += [f"{it} ({other.resource})" for it in of_other]
     return tuple(found)
 
 
-def _claimed_in_a_heal(facts: Facts) -> bool:
+def _claimed_in_a_heal(facts: Facts, ledger: AllowanceLedger) -> bool:
     """Whether a start began so shortly before two nodes joined that Pacemaker could not stop it.
 
     It takes the refused start for a second copy of the address then, and restarts what comes after
@@ -296,8 +290,12 @@ def _claimed_in_a_heal(facts: Facts) -> bool:
         for operation in facts.operations
         if operation.action == "start" and operation.node != facts.holder and operation.rc is None
     ]
-    joined = [put.lifted_at - JOINING_SECONDS for put in facts.puts if put.kind.divides]
-    return any(start.at > at or _is_mute(facts, start, at) for start in begun for at in joined)
+    margin = Allowance.START_DURING_REJOIN.seconds
+    joined = [put.lifted_at - margin for put in facts.puts if put.kind.divides]
+    return ledger.allows(
+        Allowance.START_DURING_REJOIN,
+        any(start.at > at or _is_mute(facts, start, at) for start in begun for at in joined),
+    )
 
 
 def _is_mute(facts: Facts, start: Operation, until: float) -> bool:
@@ -308,18 +306,18 @@ def _is_mute(facts: Facts, start: Operation, until: float) -> bool:
     )
 
 
-def _judged(facts: Facts) -> Iterator[str]:
-    """The same of one address."""
-    story = Story(facts)
-    return itertools.chain.from_iterable(
-        (f"{name}: {sentence}" for sentence in invariant(story))
-        for name, invariant in INVARIANTS.items()
-    )
+def _evaluate(story: Story, invariants: Mapping[str, Invariant]) -> list[str]:
+    """Return the violations that concern one IP."""
+    return [
+        f"{name}: {violation}"
+        for name, invariant in invariants.items()
+        for violation in story.allowances.evaluate(partial(invariant, story))
+    ]
 
 
 def _grant_of(facts: Facts, move: Move) -> Line | None:
     """The last grant before a move, which is the one that it carries out."""
-    before = [line for line in facts.grants if line.at <= move.at + LOGGED_SECONDS]
+    before = [line for line in facts.grants if line.at <= move.at + ROUNDING_SECONDS]
     return before[-1] if before else None
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from math import inf
 from typing import Any
 
+from lab.limits import AllowanceLedger
 from lab.rounds.facts import Facts
 from lab.rounds.vote_judge import two_copies
 
@@ -16,6 +17,7 @@ class Outcome:
     """One round, judged. `faults` are as they were put on; times are seconds.
 
     `two_copies`: for each time that the database ran twice, its seconds by reason.
+    `allowances_used`: how often the checks needed each allowance.
     """
 
     seed: int
@@ -34,6 +36,7 @@ class Outcome:
     overlay: bool = False
     third_vote: str = ""
     two_copies: tuple[dict[str, float], ...] = ()
+    allowances_used: dict[str, int] = dataclasses.field(default_factory=dict)
 
     @property
     def ok(self) -> bool:
@@ -50,7 +53,11 @@ class Outcome:
 
 
 def outcome_of(
-    facts: Facts, violations: tuple[str, ...], seconds: float, layout: str = "classic"
+    facts: Facts,
+    violations: tuple[str, ...],
+    seconds: float,
+    layout: str = "classic",
+    allowances_used: Mapping[str, int] | None = None,
 ) -> Outcome:
     """Sums a round up."""
     return Outcome(
@@ -69,7 +76,8 @@ def outcome_of(
         timeline=tuple(timeline(facts)),
         overlay=facts.plan.overlay,
         third_vote=facts.voting.policy if facts.voting else "",
-        two_copies=tuple(seconds for _, seconds in two_copies(facts)),
+        two_copies=tuple(seconds for _, seconds in two_copies(facts, AllowanceLedger())),
+        allowances_used=dict(allowances_used or {}),
     )
 
 

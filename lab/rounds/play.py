@@ -9,6 +9,7 @@ import time
 from collections import Counter
 
 from lab.cluster.protocol import ClusterError
+from lab.limits import Limit
 from lab.real_site import local_of
 from lab.rounds import third_vote
 from lab.rounds.agents import keep_agents_running
@@ -18,9 +19,6 @@ from lab.rounds.place import Lab
 from lab.rounds.plan import Fault, Plan
 from lab.rounds.recorder import Recorder
 from lab.site import status_of
-
-WHOLE_SECONDS = 120.0
-"""For liveness, on a loaded machine: what takes longer is a violation."""
 
 _STAYS_SECONDS = 1.0
 _LOOK_SECONDS = 0.2
@@ -37,7 +35,7 @@ def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
         NotCalmError: it was not whole to begin with.
     """
     look = Look(lab)
-    whole_seconds = WHOLE_SECONDS + lab.world.own.patience_seconds
+    whole_seconds = Limit.HEALTHY_IN_LAB.seconds + lab.world.own.patience_seconds
     if look.wait(whole_seconds):
         raise NotCalmError(look.trouble)
     first, *others = lab.world.resources

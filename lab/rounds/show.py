@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import statistics
 import sys
+from collections import Counter
 from collections.abc import Sequence
 
 from lab.rounds.outcome import Outcome
@@ -59,6 +60,11 @@ def two_copies(outcomes: Sequence[Outcome]) -> str:
         mine = [seconds[why] for seconds in times if why in seconds]
         rows.append(f"  {why:<40}{len(mine):>4} times, {max(mine):4.1f} s at most")
     return "\n".join(rows)
+
+
+def count_allowances(outcomes: Sequence[Outcome]) -> Counter[str]:
+    """Return how often the checks of all runs needed each allowance."""
+    return sum((Counter(outcome.allowances_used) for outcome in outcomes), Counter())
 
 
 def _row(title: str, outcomes: Sequence[Outcome]) -> str:

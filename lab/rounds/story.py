@@ -1,6 +1,6 @@
 """Questions about a round that its facts answer: where it ran, who was cut off, who could speak.
 
-Times of grace are for what is on its way when a fault ends; each is said where it is defined.
+The limits and the allowances are in `lab.limits`.
 """
 
 from __future__ import annotations
@@ -8,32 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import inf
 
+from lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from lab.rounds.facts import Facts, Operation, Put
 from lab.rounds.plan import HOLDER, role_name
 
-LOGGED_SECONDS = 0.05
-"""Pacemaker's log takes its time from a coarse clock."""
-
-FRESH_SECONDS = 2.5
-"""A claim counts for so long after it was received: twice the 0.25 s that it promised, plus 2 s."""
-
-DELIVERY_SECONDS = 3.0
-"""From the bus into the state, on a loaded machine, cold starts included."""
-
-LATE_SECONDS = 5.0
-"""So late are events at the most in a round that delays them."""
-
-SPEECH_SECONDS = 5.0
-"""What could not speak is heard again so long after the end of its fault at the latest."""
-
-CHALLENGED_SECONDS = 1.0
-"""A challenged holder reports so often: its last word may be so old when a fault begins."""
-
-ANSWER_SECONDS = 3.0
-"""How long a challenged holder may be silent."""
-
-START_SECONDS = 20.0
-"""Pacemaker's time-out of a start: what a cut has set off may go on for so long after it."""
+FRESH_SECONDS = 2 * Limit.CLAIM_REPORT.seconds + Limit.CLAIM_MARGIN.seconds
+"""How long a claim counts after the arbiter received it."""
 
 API_FAULTS = ("aws_errors", "aws_throttles", "ec2_errors", "tables_unseen")
 """On their account a function may fail."""
@@ -50,8 +30,13 @@ _OK = 0
 class Story:
     """One round's facts, asked by the judge."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: Facts, allowances: AllowanceLedger | None = None) -> None:
         self.facts = facts
+        self.allowances = allowances or AllowanceLedger()
+
+    def reconnected_at(self, fault_ended_at: float) -> float:
+        """Return the time by which a node must report again after a fault."""
+        return fault_ended_at + self.allowances.extra_seconds(Allowance.RECONNECT)
 
     def role(self, node: str) -> str:
         """A node's role when the round began, in words."""
@@ -60,7 +45,8 @@ class Story:
 
     def stalled(self, at: float) -> bool:
         """Whether the lab itself had just stood still, so that calls to AWS were not answered."""
-        return any(begin <= at <= end + SPEECH_SECONDS for begin, end in self.facts.stalls)
+        stalled = any(begin <= at <= self.reconnected_at(end) for begin, end in self.facts.stalls)
+        return self.allowances.allows(Allowance.LAB_STALL, stalled)
 
     def runs_at(self, node: str, at: float) -> bool:
         """Whether the resource runs on a node, by what Pacemaker did there and whether it lives."""
@@ -78,7 +64,8 @@ class Story:
                 yield operation.at, False
             elif operation.rc not in (None, _OK) and operation.action in ("start", "monitor"):
                 # The agent has said so to the control plane before Pacemaker wrote it down.
-                yield operation.at - 1.0 - LOGGED_SECONDS, False
+                lead = self.allowances.extra_seconds(Allowance.MONITOR_RESULT)
+                yield operation.at - lead - ROUNDING_SECONDS, False
         for put in self.facts.puts:
             if put.kind.takes_power and put.node == node:
                 yield put.in_force_at if put.kind_name == "reboot" else put.put_at, False
@@ -89,11 +76,11 @@ class Story:
 
     def claimed_at(self, node: str, at: float) -> bool:
         """Whether Pacemaker on a node was starting or running the resource a fresh claim ago."""
-        late = FRESH_SECONDS + DELIVERY_SECONDS
-        if any(put.kind_name == "events_late" for put in self.facts.puts):
-            late += LATE_SECONDS
+        is_delayed = any(put.kind_name == "events_late" for put in self.facts.puts)
+        late = FRESH_SECONDS + self.allowances.extra_seconds(Allowance.SLOW_DELIVERY)
+        late += self.allowances.extra_seconds(Allowance.INJECTED_DELAY, is_delayed)
         return any(
-            since - LOGGED_SECONDS <= at <= until + late for since, until in self._claims(node)
+            since - ROUNDING_SECONDS <= at <= until + late for since, until in self._claims(node)
         )
 
     def _claims(self, node: str) -> Iterator[tuple[float, float]]:
@@ -138,7 +125,7 @@ class Story:
         The service starts without its address then, unless its tags say otherwise.
         """
         grants = [line for line in self.facts.grants if line.at <= at]
-        return (
+        is_waiting = (
             bool(grants)
             and grants[-1].node == node
             and any(
@@ -146,23 +133,51 @@ class Story:
                 for put in self.facts.puts
             )
         )
+        return self.allowances.allows(Allowance.AWS_FAULT, is_waiting)
+
+    def was_frozen_with_ip(self, node: str, at: float) -> bool:
+        """Return True if the node has just resumed from a freeze in which it had the IP or a grant.
+
+        Its start may then end with a result that was correct before the freeze ended.
+        """
+        facts = self.facts
+        arrivals = [(move.at, move.target) for move in facts.moves]
+        arrivals += [(line.at, line.node) for line in facts.grants]
+        for put in self.puts_on(node, "freeze", "freeze_agent"):
+            if at < put.put_at or not self.allowances.covers(
+                Allowance.FROZEN_START, at - put.lifted_at
+            ):
+                continue
+            # The metadata service may already have been out of date when the node froze.
+            since = put.put_at - self.allowances.extra_seconds(Allowance.METADATA_LAG)
+            earlier = [line.node for line in facts.grants if line.at <= since]
+            later = [target for when, target in arrivals if since < when <= at]
+            if node in (self.location_at(since), *earlier[-1:], *later):
+                return True
+        return False
 
     def was_muted(self, node: str, at: float) -> str:
         """What kept a node's words from the control plane, long enough by then; else empty."""
-        silent = ANSWER_SECONDS - CHALLENGED_SECONDS
+        if not self.allowances.allows(Allowance.NODE_UNREACHABLE):
+            return ""
+        # The node's last report may already be one interval old when the fault begins.
+        silent = Limit.RESPONSE.seconds - Limit.FAST_REPORT.seconds
         for mute in self.facts.mute:
-            if mute.node == node and mute.since + silent <= at <= mute.until + SPEECH_SECONDS:
+            if mute.node == node and mute.since + silent <= at <= self.reconnected_at(mute.until):
                 return "a move had taken its way to AWS"
         for put in self.facts.puts:
             muted = put.hits(node) and put.kind.mutes
-            if muted and put.put_at + silent <= at <= put.lifted_at + SPEECH_SECONDS:
+            if muted and put.put_at + silent <= at <= self.reconnected_at(put.lifted_at):
                 return str(put)
         return ""
+
+    def _after_partition(self) -> float:
+        return self.allowances.extra_seconds(Allowance.AFTER_PARTITION)
 
     def was_divided(self, at: float) -> Put | None:
         """A fault that may have kept nodes out of each other's sight until then."""
         for put in self.facts.puts:
-            until = put.lifted_at + START_SECONDS + SPEECH_SECONDS
+            until = self.reconnected_at(put.lifted_at) + self._after_partition()
             if put.kind.divides and put.put_at <= at <= until:
                 return put
         return None
@@ -172,7 +187,7 @@ class Story:
         if len(self.facts.nodes) < REAL_QUORUM:
             return None
         for put in self.puts_on(node, "partition", "loss_in", "loss_out"):
-            if put.put_at <= at <= put.lifted_at + START_SECONDS:
+            if put.put_at <= at <= put.lifted_at + self._after_partition():
                 return put
         return None
 
@@ -181,7 +196,7 @@ class Story:
         if not self.runs_at(node, at):
             return "it does not run there"
         for put in self.puts_on(node, "kill_corosync", "kill_pacemaker"):
-            if put.put_at <= at <= put.lifted_at + SPEECH_SECONDS:
+            if put.put_at <= at <= self.reconnected_at(put.lifted_at):
                 return f"{put}: its Pacemaker is gone"
         divided, muted = self.was_divided(at), self.was_muted(node, at)
         if divided and muted:
@@ -200,7 +215,8 @@ class Story:
             if on_holder and (put.kind.ends_service or isolates):
                 found.append(put)
             divided = any(
-                other.kind.divides and other.overlaps(put.put_at - START_SECONDS, put.lifted_at)
+                other.kind.divides
+                and other.overlaps(put.put_at - self._after_partition(), put.lifted_at)
                 for other in puts
                 if other is not put
             )

@@ -6,17 +6,9 @@ import itertools
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from lab.rounds.facts import Facts, Span
-from lab.rounds.story import LOGGED_SECONDS, Story
-
-LEARN_SECONDS = 6.0
-"""The loser learns that it lost (Corosync waits 3 s for a vote), elects a DC and stops its copy."""
-
-REJOIN_SECONDS = 6.0
-"""After a fault Pacemaker finds the second copy only when it has joined the nodes and probed."""
-
-GAINED_SECONDS = 8.0
-"""Pacemaker waits 5 s after it has gained quorum; then the service and the address start."""
+from lab.rounds.story import Story
 
 LEARNING = "the loser learns it and stops"
 _CANNOT_STOP = {
@@ -33,10 +25,10 @@ _NO_ANSWER = {
 }
 
 
-def two_copies(facts: Facts) -> Iterator[tuple[float, dict[str, float]]]:
+def two_copies(facts: Facts, ledger: AllowanceLedger) -> Iterator[tuple[float, dict[str, float]]]:
     """Each time that the database ran twice: since when, and for how many seconds by reason."""
     for older, begin, end in _at_once(facts, facts.voting.copies if facts.voting else ()):
-        excuses = list(_excuses(facts, older))
+        excuses = list(_excuses(facts, older, ledger))
         edges = {at for _, since, until in excuses for at in (since, until) if begin < at < end}
         seconds: dict[str, float] = defaultdict(float)
         for left, right in itertools.pairwise(sorted({begin, *edges, end})):
@@ -45,29 +37,42 @@ def two_copies(facts: Facts) -> Iterator[tuple[float, dict[str, float]]]:
         yield begin, dict(seconds)
 
 
-def _excuses(facts: Facts, older: str) -> Iterator[tuple[str, float, float]]:
+def _excuses(
+    facts: Facts, older: str, ledger: AllowanceLedger
+) -> Iterator[tuple[str, float, float]]:
     """Why two copies must be, from and to. Each ends with its fault, or with the join after it."""
-    for put in facts.puts:
-        if put.kind_name in _CANNOT_STOP:
+    rejoin_seconds = ledger.extra_seconds(Allowance.REJOIN)
+    for put in (p for p in facts.puts if p.kind_name in _CANNOT_STOP):
+        if ledger.allows(Allowance.CANNOT_STOP):
             yield _CANNOT_STOP[put.kind_name], put.put_at, put.lifted_at
-            # Pacemaker plans nothing new while the other node's start of the address waits for AWS.
-            for aws in (p for p in facts.puts if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
-                if aws.put_at < put.lifted_at < aws.lifted_at:
-                    yield _START_WAITS, put.lifted_at, aws.lifted_at + REJOIN_SECONDS
-    if facts.voting and facts.voting.policy == "freeze":
-        # A node that gets no answer keeps what it runs. In a whole ring Pacemaker needs none.
-        unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == older] + [
-            (_NO_ANSWER[put.kind_name], put.put_at, put.lifted_at)
-            for put in facts.puts
-            if put.kind_name in _NO_ANSWER and put.hits(older)
-        ]
-        for (why, since, until), cut in itertools.product(unanswered, facts.puts):
-            if cut.kind.divides:
-                yield why, max(since, cut.put_at), min(until, cut.lifted_at)
+        # Pacemaker plans nothing new while the other node's start of the address waits for AWS.
+        for aws in (p for p in facts.puts if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
+            if ledger.allows(
+                Allowance.START_WAITS_FOR_AWS, aws.put_at < put.lifted_at < aws.lifted_at
+            ):
+                yield _START_WAITS, put.lifted_at, aws.lifted_at + rejoin_seconds
+    if ledger.allows(Allowance.NO_VOTE_RESPONSE, facts.voting and facts.voting.policy == "freeze"):
+        yield from _find_missing_responses(facts, older)
     for cut in facts.puts:
         if cut.kind.divides:
-            yield "Pacemaker joins the nodes again", cut.lifted_at, cut.lifted_at + REJOIN_SECONDS
-    yield from (("the lab stood still", *stall) for stall in facts.stalls)
+            yield "Pacemaker joins the nodes again", cut.lifted_at, cut.lifted_at + rejoin_seconds
+    if ledger.allows(Allowance.LAB_STALL):
+        yield from (("the lab stood still", *stall) for stall in facts.stalls)
+
+
+def _find_missing_responses(facts: Facts, node: str) -> Iterator[tuple[str, float, float]]:
+    """Yield the reason, start and end of each time that a partitioned node got no response.
+
+    Such a node keeps its services running. Without a partition, Pacemaker needs no response.
+    """
+    unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == node] + [
+        (_NO_ANSWER[put.kind_name], put.put_at, put.lifted_at)
+        for put in facts.puts
+        if put.kind_name in _NO_ANSWER and put.hits(node)
+    ]
+    for (why, since, until), cut in itertools.product(unanswered, facts.puts):
+        if cut.kind.divides:
+            yield why, max(since, cut.put_at), min(until, cut.lifted_at)
 
 
 def _at_once(facts: Facts, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
@@ -79,16 +84,21 @@ def _at_once(facts: Facts, spans: Sequence[Span]) -> Iterator[tuple[str, float, 
             yield first.node, second.since, end
 
 
-def has_just_gained_quorum(facts: Facts, at: float) -> bool:
+def has_just_gained_quorum(story: Story, at: float) -> bool:
     """Whether the standby had the vote by then, but too late for its Pacemaker to take over."""
+    facts = story.facts
     alone = facts.voting.quorate_alone if facts.voting else ()
-    return any(s.node != facts.holder and at - GAINED_SECONDS <= s.since <= at for s in alone)
+    return any(
+        story.allowances.covers(Allowance.LATE_QUORUM, at - span.since)
+        for span in alone
+        if span.node != facts.holder and span.since <= at
+    )
 
 
 def one_copy_of_the_service(story: Story) -> Iterator[str]:
     """The database runs twice no longer than the loser needs to learn it and stop."""
-    for begin, seconds in two_copies(story.facts):
-        if seconds.get(LEARNING, 0.0) > LEARN_SECONDS:
+    for begin, seconds in two_copies(story.facts, story.allowances):
+        if seconds.get(LEARNING, 0.0) > Limit.DUPLICATE_SERVICE.seconds:
             yield (
                 f"two copies from {begin - story.facts.began_at:+.2f} s on, for "
                 f"{seconds[LEARNING]:.1f} s that no fault excuses"
@@ -99,7 +109,7 @@ def one_half_is_quorate(story: Story) -> Iterator[str]:
     """Never are both nodes quorate, each without the other."""
     facts = story.facts
     for _, begin, end in _at_once(facts, facts.voting.quorate_alone if facts.voting else ()):
-        if end - begin > LOGGED_SECONDS:
+        if end - begin > ROUNDING_SECONDS:
             yield f"both were, from {begin - facts.began_at:+.2f} s on for {end - begin:.1f} s"
 
 
@@ -116,6 +126,6 @@ def healthy_copy_is_left_alone(story: Story) -> Iterator[str]:
         what, at = (
             ("started", copy.since) if copy.since > facts.began_at else ("stopped", copy.until)
         )
-        may = voting.policy == "stop" or any(since <= at + LOGGED_SECONDS for since in outvoted)
+        may = voting.policy == "stop" or any(since <= at + ROUNDING_SECONDS for since in outvoted)
         if at != float("inf") and not (may and story.disturbers()):
             yield f"the database {what} on {copy.node} at {at - facts.began_at:+.2f} s"

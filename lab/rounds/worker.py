@@ -18,6 +18,7 @@ from pathlib import Path
 
 from lab.cluster.protocol import ClusterError
 from lab.embedded.ways import LAYOUTS, Layout
+from lab.limits import AllowanceLedger
 from lab.real_site import install, real_cluster
 from lab.rounds.judge import judge
 from lab.rounds.outcome import Outcome, outcome_of, to_json
@@ -76,14 +77,17 @@ def rounds(
                     print(f"round {plan.number} could not begin: {error}", flush=True)
                     break
                 left.pop(0)
-                violations = judge(facts)
+                ledger = AllowanceLedger()
+                violations = judge(facts, ledger)
                 if logs is not None:
                     folder = logs / f"round-{plan.number}"
                     folder.mkdir(parents=True, exist_ok=True)
                     (folder / "history.json").write_text(facts.export)
                     if violations:
                         lab.cluster.save_logs(folder)
-                yield outcome_of(facts, violations, time.monotonic() - began, layout.name)
+                yield outcome_of(
+                    facts, violations, time.monotonic() - began, layout.name, ledger.used
+                )
                 if facts.end.trouble:
                     break
         if not left:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from lab.promises import draw as drawing
+from lab.promises import worker
 from lab.promises.draw import ROUNDS_OF_A_CLUSTER, draw
 from lab.promises.judge import Came, Promise, judge
-from lab.promises.rounds import shared
+from lab.promises.play import SpoiledError
+from lab.promises.rounds import count_replays, shared, summarize
 from lab.promises.twists import TWISTS
 
 MANY = [draw(1, number) for number in range(1, 1001)]
@@ -91,3 +95,25 @@ def test_the_agents_doctor_fails_on_no_cluster_that_is_as_documented() -> None:
     assert judge(failing, SERVED, "power_loss") == ()
     (told,) = judge(failing, SERVED, "power_loss", twisted=False)
     assert told.startswith("red: ")
+
+
+def test_summary_counts_replays_by_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run 1 passes at once, runs 2 and 3 pass when replayed, and run 4 fails twice."""
+    attempts = iter([SERVED, LOST, SERVED, None, SERVED, LOST, LOST])
+
+    def play(_lab: object, _plan: object) -> tuple[Promise, Came, list[object]]:
+        if (came := next(attempts)) is None:
+            raise SpoiledError("the cluster did not come up")
+        return GREEN, came, []
+
+    slow_pulse = SimpleNamespace(was_late=True, worst_seconds=2.0)
+    monkeypatch.setattr(worker, "play", play)
+    monkeypatch.setattr(worker, "Pulse", lambda _aws: contextlib.nullcontext(slow_pulse))
+    monkeypatch.setattr(
+        worker, "lab_of", lambda kind: contextlib.nullcontext(SimpleNamespace(kind=kind, aws=None))
+    )
+    outcomes = list(worker.rounds(MANY[:4], None))
+    assert [len(outcome["replays"]) for outcome in outcomes] == [0, 1, 1, 1]
+    assert [bool(outcome["violations"]) for outcome in outcomes] == [False, False, False, True]
+    assert count_replays(outcomes) == {"slow_machine": 2, "lab_failure": 1}
+    assert "2 replayed after a wrong prediction on a slow machine" in summarize(outcomes)

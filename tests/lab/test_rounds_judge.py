@@ -17,6 +17,7 @@ from eip_arbiter.decision.snapshot import Phase
 from needs import needed
 
 from lab.embedded.ways import Mute
+from lab.limits import AllowanceLedger
 from lab.rounds import show
 from lab.rounds.facts import End, Facts, Line, Move, Operation, Put, Span, Voting
 from lab.rounds.judge import INVARIANTS, judge
@@ -366,6 +367,12 @@ BAD = {
             put("partition", "n2", 0, 8), operations=(op(3, "n2", "start"), op(5, "n2", "start", 0))
         ),
     ),
+    "a start that succeeds after a freeze on a node that never had the IP": (
+        "starts_succeed_where_granted",
+        calm(
+            put("freeze", "n2", 0, 8), operations=(op(-0.1, "n2", "start"), op(9, "n2", "start", 0))
+        ),
+    ),
     "a stop that nobody takes over": (
         "the_lost_is_taken_over",
         calm(put("stop", "n1", 0, 8), operations=(op(0.1, "n1", "stop"), op(0.2, "n1", "stop", 0))),
@@ -466,6 +473,38 @@ def test_who_lost_its_way_to_aws_by_a_move_is_excused_for_as_long_as_it_was_gone
 
 def test_every_invariant_is_seen_to_be_violated() -> None:
     assert {invariant for invariant, _ in BAD.values()} == set(INVARIANTS)
+
+
+THAWED_START = (op(3.4, "n2", "start"), op(3.8, "n2", "start", 0), op(8.5, "n1", "start", 0))
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        (GOOD["AWS is away"], {}),
+        (GOOD["a power loss that n2 takes over"], {}),
+        (GOOD["a freeze that n2 takes over"], {"node_unreachable": 1}),
+        (GOOD["a vote too late for a takeover"], {"late_quorum": 1}),
+        (GOOD["a start that began as the nodes joined"], {"start_during_rejoin": 1}),
+        (GOOD["services that fail fail functions"], {"aws_fault": 1}),
+        (
+            takeover(put("freeze", "n1", 0, 8), operations=THAWED_START),
+            {"node_unreachable": 1, "frozen_start": 1},
+        ),
+    ],
+)
+def test_run_counts_only_the_allowances_that_it_needed(
+    facts: Facts, expected: dict[str, int]
+) -> None:
+    ledger = AllowanceLedger()
+    assert judge(facts, ledger) == ()
+    assert ledger.used == expected
+
+
+def test_summary_adds_up_the_allowances_of_all_runs() -> None:
+    outcome = outcome_of(takeover(POWER_LOSS), (), 12.0, allowances_used={"reconnect": 2})
+    received = from_json(json.loads(json.dumps(to_json(outcome))))
+    assert show.count_allowances([received, received]) == {"reconnect": 4}
 
 
 def test_the_summary_counts_each_excuse_for_two_copies() -> None:

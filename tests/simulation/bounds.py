@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision.snapshot import Address
 from eip_contract.report import NodeReport
 
+from lab.limits import Limit, RateLimit
 from simulation import truth
 
 if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
 
-UNTAGGED_SECONDS = 120.0
-MOST_CALLS_A_MINUTE = {"associate": 30, "disassociate": 30, "locate": 60, "describe": 30}
-MOST_NOTICES_A_MINUTE = 10
-STARTING_MS = 90_000
-"""A start takes 60 s at the most, in which its node may stand still for some time."""
-OLD_NEWS_SECONDS, ALERT_MS = 60.0, 1_000
+CALL_LIMITS = {
+    "associate": RateLimit.EC2_CHANGES,
+    "disassociate": RateLimit.EC2_CHANGES,
+    "locate": RateLimit.EC2_LOOKUPS,
+    "describe": RateLimit.EC2_DESCRIPTIONS,
+}
 UNHEARD_SECONDS = 5.0
-SEEN_SECONDS = 40.0
-"""A claim is urgent for 30 s; so long what the holder runs in sight may be claimed beside it."""
+"""After a gap this long between two reports, a claim counts as a new one."""
 
 
 def not_to_an_untagged_node(watch: Watch, old: Address, after: Address) -> str | None:
@@ -30,7 +30,7 @@ def not_to_an_untagged_node(watch: Watch, old: Address, after: Address) -> str |
     since = watch.untagged_since.get(after.holder or "")
     if since is None or after.holder == old.holder:
         return None
-    if watch.now - since < UNTAGGED_SECONDS:
+    if watch.now - since < Limit.UNTAGGED_NODE.seconds:
         return None
     return f"{after.rule} gave {after.resource} to a node without tag for {watch.now - since:.0f} s"
 
@@ -38,7 +38,7 @@ def not_to_an_untagged_node(watch: Watch, old: Address, after: Address) -> str |
 def calls_are_bounded(watch: Watch) -> str | None:
     """Nobody makes EC2 work: so many calls of a kind for one thing of its in a minute."""
     for (kind, who, minute), count in watch.ec2_calls.items():
-        if count > MOST_CALLS_A_MINUTE[kind]:
+        if count > CALL_LIMITS[kind].per_minute:
             return f"{count} calls of {kind} for {who or 'any address'} in minute {minute}"
     return None
 
@@ -46,7 +46,7 @@ def calls_are_bounded(watch: Watch) -> str | None:
 def notices_are_bounded(watch: Watch) -> str | None:
     """Nobody is told the same again and again: so many notices of a kind in a minute."""
     for (kind, cluster_id, resource, minute), count in watch.notices.items():
-        if count > MOST_NOTICES_A_MINUTE:
+        if count > RateLimit.ALERTS.per_minute:
             return f"{count} of {kind!r} about {resource} of {cluster_id} in minute {minute}"
     return None
 
@@ -80,7 +80,7 @@ class Sayings:
         for resource, state in report.resources.items():
             failed_at = self.failed_at.get((node.instance_id, resource), -math.inf)
             lasts_ms = min(state.for_ms, (self._watch.now - failed_at) * 1000)
-            if state.state == "starting" and lasts_ms > STARTING_MS:
+            if state.state == "starting" and lasts_ms > 1000 * Limit.STARTING.seconds:
                 self._tell("neither_on_nor_off", node, f"{resource} starts since {lasts_ms:.0f} ms")
         self._judge_urgency(node, report)
         for resource in node.resources:
@@ -105,8 +105,8 @@ class Sayings:
         # Between two reports that arrived it may have given up and begun again.
         youngest_ms = min((report.resources[name].for_ms for name in report.awaiting), default=0)
         lasts = min(now - since, youngest_ms / 1000)
-        urgent = report.awaiting and report.next_report_within_ms < ALERT_MS
-        if urgent and lasts > OLD_NEWS_SECONDS:
+        urgent = report.awaiting and report.next_report_within_ms < 1000 * Limit.FAST_REPORT.seconds
+        if urgent and lasts > Limit.URGENT_CLAIM.seconds:
             self._tell("old_news", node, f"claims {report.awaiting} urgently for {lasts:.0f} s")
 
     def _judge_claim(self, node: Node, report: NodeReport, resource: str) -> None:
@@ -122,7 +122,7 @@ class Sayings:
             self._claimed.pop(key, None)
             return
         since = self._claimed.setdefault(key, watch.now)
-        if watch.now - since > SEEN_SECONDS:
+        if watch.now - since > Limit.CLAIM_BESIDE_ACTIVE_NODE.seconds:
             self._tell(
                 "claims_beside_the_holder", node, f"{resource}, which {holder} runs in sight"
             )

@@ -5,18 +5,24 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from eip_arbiter.decision.snapshot import Address
+from eip_contract.report import NodeReport
 
+from lab.limits import ROUNDING_SECONDS, Allowance, Limit
 from simulation.clock import EPOCH_SECONDS
 from simulation.truth import claims, is_half
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
 
-LATEST_SECONDS, STAMP_SECONDS = 30.0, 1.05
-"""How late an event counts at the most; EventBridge's stamp has whole seconds."""
 
-STEADY_SECONDS = 30.0
-"""A link that has been up for so long was up in whatever a fresh report tells."""
+def _fresh_seconds(watch: Watch, report: NodeReport) -> float:
+    """Return how long a report counts as a claim after it arrived.
+
+    The agent announces its own report interval. The interval is capped here, so that an agent
+    cannot loosen the check by announcing a longer one.
+    """
+    interval = min(report.next_report_within_ms / 1000, watch.world.setup.heartbeat_limit_seconds)
+    return 2 * interval + Limit.CLAIM_MARGIN.seconds + ROUNDING_SECONDS
 
 
 def i3_evidence(watch: Watch, after: Address) -> str | None:
@@ -27,8 +33,7 @@ def i3_evidence(watch: Watch, after: Address) -> str | None:
     # A commit may be slow as well: what counts is when it was decided.
     decided_at = after.changed_at_ms / 1000 - EPOCH_SECONDS - watch.world.region.clock_error()
     age = decided_at - heard.at - watch.clock_error(heard.at)
-    allowed = 2 * heard.report.next_report_within_ms / 1000 + 2.0 + 0.05
-    if age <= allowed:
+    if age <= _fresh_seconds(watch, heard.report):
         return None
     return f"{after.rule} gave {after.resource} by a claim that was {age:.1f} s old"
 
@@ -58,6 +63,9 @@ def gave_up_in_truth(watch: Watch, old: Address, after: Address) -> str | None:
     forged = key in watch.said_twice  # one of two reports of that number, nobody knows which
     if forged or old.resource not in watch.ran_when_sent.get(key, ()):
         return None
+    is_recent = (key, old.resource) in watch.changed_just_before
+    if watch.allowances.allows(Allowance.STALE_VIEW, is_recent):
+        return None
     state = report.resources[old.resource].state
     said = f"{state!r}, Pacemaker {report.pacemaker.state!r}"
     return f"R061 took {old.resource} off {old.holder}, which ran it and said {said}"
@@ -69,7 +77,11 @@ def cut_off_in_truth(watch: Watch, old: Address, after: Address) -> str | None:
         return None
     node = watch.node(old.holder)
     pairs = [pair for names, pair in node.cluster.corosync.pairs.items() if node.name in names]
-    if not all(pair.works and watch.now - pair.changed_at > STEADY_SECONDS for pair in pairs):
+    if any(
+        not pair.works
+        or watch.allowances.covers(Allowance.RECENT_LINK_CHANGE, watch.now - pair.changed_at)
+        for pair in pairs
+    ):
         return None
     return f"R071 took {old.resource} off {node.key}, which is linked to every other node"
 
@@ -96,8 +108,8 @@ def i5_fresh_word(watch: Watch, after: Address) -> str | None:
     if sent_at is None:
         return None
     decided_at = after.changed_at_ms / 1000 - EPOCH_SECONDS - watch.world.region.clock_error()
-    age = decided_at - sent_at - watch.clock_error(sent_at) - STAMP_SECONDS
-    allowed = LATEST_SECONDS + 2 * report.next_report_within_ms / 1000 + 2.0
-    if age <= allowed:
+    age = decided_at - sent_at - watch.clock_error(sent_at)
+    age -= watch.allowances.extra_seconds(Allowance.EVENT_TIMESTAMP)
+    if age <= Limit.LATE_REPORT.seconds + _fresh_seconds(watch, report):
         return None
     return f"{after.rule} gave {after.resource} by what was said {age:.1f} s ago"

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_contract.report import NodeReport
 
-from simulation.ec2 import DESCRIBED_SECONDS, MEDDLED, Landing
-from simulation.evidence import STAMP_SECONDS
+from lab.limits import ROUNDING_SECONDS, Allowance, Limit
+from simulation.ec2 import MEDDLED, Landing
 from simulation.truth import (
     address_of,
     by_allocation,
@@ -28,10 +28,8 @@ if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
 
-UNDISTURBED_SECONDS = 15.0
-GIVEN_UP_SECONDS = 8.0
-CLEAR_SECONDS = 75.0
-"""After so long without bad weather nothing late can come any more."""
+BOOT_SECONDS = 30.0
+"""The nodes of a run boot during this time, which disturbs their reports as a fault does."""
 
 LEAVES_REPORTS_ALONE = (
     "partition",
@@ -77,8 +75,6 @@ LEAVES_REPORTS_ALONE = (
 
 BY_HAND = -2
 NEVER = -1e9
-IN_TIME_SECONDS = 6.0
-"""A call that took no longer was well within the time that its client gives it."""
 
 
 def i1_terms(watch: Watch, cluster_id: str, old: Address, after: Address) -> str | None:
@@ -122,14 +118,14 @@ def _was_put(watch: Watch, now: Address, interface: str, journal: list[Landing])
         for landing in journal
         if is_unforeseen(watch, now, landing)
         and landing.before
-        and watch.now - landing.at < DESCRIBED_SECONDS
+        and watch.allowances.covers(Allowance.STALE_DESCRIPTION, watch.now - landing.at)
     ]
     return interface in [*earlier[-1:], *later, *taken_from]
 
 
 def is_unforeseen(watch: Watch, now: Address, landing: Landing) -> bool:
     """Whether a hand moved it, a call that landed after its time, or one of a table before."""
-    late = landing.at - landing.asked_at > watch.world.region.policy.move_ms / 1000
+    late = landing.at - landing.asked_at > Limit.MOVE_DEADLINE.seconds
     # Two tables count their terms alike, so the term alone does not tell them apart.
     of_old = landing.term > now.term or landing.asked_at < watch.replaced_at < landing.at
     unforeseen = landing.term == MEDDLED or late or of_old
@@ -147,10 +143,12 @@ def i2_answering_holder(watch: Watch, old: Address, after: Address) -> str | Non
     heard = watch.heard.get(old.holder or "")
     if heard is None or not claims(heard.report, old.resource):
         return None
-    if (old.holder or "") in watch.told_going or only_claimant_has_quorum(watch, old, after):
+    if only_claimant_has_quorum(watch, old, after):
         return None
-    silence = watch.now - heard.at + watch.clock_error(heard.at) + 0.05
-    if silence >= watch.world.region.policy.answer_ms / 1000:
+    if watch.allowances.allows(Allowance.INSTANCE_STOPPING, old.holder in watch.told_going):
+        return None
+    silence = watch.now - heard.at + watch.clock_error(heard.at) + ROUNDING_SECONDS
+    if silence >= watch.world.setup.answer_ms / 1000:
         return None
     return f"{after.rule} took {old.resource} off {old.holder}, which claimed {silence:.2f} s ago"
 
@@ -171,8 +169,9 @@ def i2_silent_when_claimed(watch: Watch, old: Address, after: Address) -> str | 
         since = min(since, last.at - now.for_ms / 1000)
     report = claim.report
     sent_at = watch.sent[report.instance_id, report.incarnation, report.seq]
-    silence = sent_at - since + watch.clock_error(since) + STAMP_SECONDS
-    if silence >= watch.world.region.policy.answer_ms / 1000:
+    silence = sent_at - since + watch.clock_error(since) + ROUNDING_SECONDS
+    silence += watch.allowances.extra_seconds(Allowance.EVENT_TIMESTAMP)
+    if silence >= watch.world.setup.answer_ms / 1000:
         return None
     return f"R070 took {old.resource} off {old.holder}, which claimed {-silence:.2f} s after it"
 
@@ -182,22 +181,28 @@ def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | N
     if old.holder in (None, after.holder) or is_sent(watch, old, after):
         return None
     holder = watch.node(old.holder or "")
-    watch.world.result.counts["moves off a node that ran it"] += runs(holder, old.resource)
     serves = runs(holder, old.resource) and not is_half(holder)
     if not serves or only_claimant_has_quorum(watch, old, after):
         return None
-    if holder.instance_id in watch.told_going or holder.cluster.configuration.red[holder.name] > 0:
+    if holder.cluster.configuration.red[holder.name] > 0:
         return None
+    ledger, weather = watch.allowances, watch.world.weather
     disturbed_at = max(
-        watch.disturbed.get(holder.instance_id, 0.0), watch.world.weather.struck_at, 30.0
+        watch.disturbed.get(holder.instance_id, 0.0),
+        watch.starts.get((holder.instance_id, old.resource), 0.0),
+        weather.struck_at,
+        BOOT_SECONDS,
     )
-    started = watch.starts.get((holder.instance_id, old.resource), 0.0)
-    if watch.now - max(disturbed_at, started) < UNDISTURBED_SECONDS or watch.world.weather.is_bad:
-        return None
     # One whose claim is kept back may have got the address since, by what it said before.
     unheard = holder.aws_cut or watch.world.region.keeps_back(holder.instance_id)
-    unheard = unheard or _has_yet_to_look(holder)
-    if unheard or holder.agent is None or holder.agent.process.frozen:
+    unheard = unheard or holder.agent is None or holder.agent.process.frozen
+    if (
+        ledger.covers(Allowance.RECENT_FAULT, watch.now - disturbed_at)
+        or ledger.allows(Allowance.AWS_FAULT, weather.is_bad)
+        or ledger.allows(Allowance.AGENT_STARTING, _has_yet_to_look(holder))
+        or ledger.allows(Allowance.NODE_UNREACHABLE, unheard)
+        or ledger.allows(Allowance.INSTANCE_STOPPING, holder.instance_id in watch.told_going)
+    ):
         return None
     return f"{after.rule} took {old.resource} off {holder.key}, which runs it undisturbed"
 
@@ -210,15 +215,25 @@ def _has_yet_to_look(node: Node) -> bool:
 
 def drift_is_real(watch: Watch, old: Address, after: Address) -> str | None:
     """What is put right was wrong: not where the grant's own call put it, bad weather apart."""
-    undisturbed = watch.now - watch.world.weather.struck_at > CLEAR_SECONDS
-    if after.rule != "R080" or watch.world.weather.is_bad or not undisturbed:
+    if after.rule != "R080":
         return None
-    if watch.node(after.holder or "").frozen_at > watch.last_granted[old.allocation_id][0]:
-        return None  # it thaws with what the metadata service said before; EC2 is only asked
     landings = [x for x in watch.world.region.ec2.journal if x.allocation_id == old.allocation_id]
-    if landings and landings[-1].term == old.term:
-        return f"R080 put {old.resource} right, which lay where term {old.term} put it"
-    return None
+    if not landings or landings[-1].term != old.term or may_repair_redundantly(watch):
+        return None
+    # A node resumes from a freeze with what the metadata service showed before the freeze.
+    granted_at, _ = watch.last_granted.get(old.allocation_id, (watch.now, None))
+    was_frozen = watch.node(after.holder or "").frozen_at > granted_at
+    if watch.allowances.allows(Allowance.REPAIR_AFTER_FREEZE, was_frozen):
+        return None
+    return f"R080 put {old.resource} right, which lay where term {old.term} put it"
+
+
+def may_repair_redundantly(watch: Watch) -> bool:
+    """Return True if a current or recent AWS fault excuses the repair of an IP that is in place."""
+    ledger, weather = watch.allowances, watch.world.weather
+    return ledger.covers(
+        Allowance.REDUNDANT_REPAIR, watch.now - weather.struck_at
+    ) or ledger.allows(Allowance.AWS_FAULT, weather.is_bad)
 
 
 def i3_landed_by_grant(watch: Watch, landing: Landing) -> str | None:
@@ -228,8 +243,10 @@ def i3_landed_by_grant(watch: Watch, landing: Landing) -> str | None:
     _, address = watch.world.region.ec2.addresses[landing.allocation_id]
     key = (landing.allocation_id, landing.term)
     of_old = key in watch.old_grants and watch.old_grants[key].holder is not None
-    if of_old or watch.world.region.is_of_old:
-        return None  # it was under way when the table was replaced
+    if watch.allowances.allows(
+        Allowance.REPLACED_TABLE_CALL, of_old or watch.world.region.is_of_old
+    ):
+        return None
     grant = watch.grants.get(key)
     if grant is None or grant.holder is None:
         return f"{address.resource} was associated under term {landing.term}, which is no grant"
@@ -254,10 +271,9 @@ def move_in_time(watch: Watch, invocation: Invocation, allocation_id: str) -> st
     known = invocation.address(allocation_id)
     if known is None or invocation.snapshot is None:
         return "an address was associated without having been read"
-    policy = watch.world.region.policy
     late = watch.now - invocation.snapshot_at - watch.clock_error(invocation.snapshot_at)
-    allowed = (policy.move_ms - policy.ec2_call_ms) / 1000 + 0.5
-    if late <= allowed:
+    allowed = Limit.MOVE_DEADLINE.seconds - Limit.EC2_CALL.seconds
+    if late <= allowed + watch.allowances.extra_seconds(Allowance.CALL_START):
         return None
     return f"term {known.term} was put to EC2 {late:.1f} s after it was read"
 
@@ -270,7 +286,7 @@ def removed_by_record_only(watch: Watch, landing: Landing) -> str | None:
     """
     if landing.after is not None or landing.before is None or landing.term == BY_HAND:
         return None
-    if landing.at - landing.asked_at > GIVEN_UP_SECONDS:
+    if _is_late(watch, landing, Allowance.LATE_DISASSOCIATION):
         return None
     cluster_id, address = watch.world.region.ec2.addresses[landing.allocation_id]
     now = by_allocation(watch, cluster_id, landing.allocation_id)
@@ -284,13 +300,20 @@ def removed_by_record_only(watch: Watch, landing: Landing) -> str | None:
 
 def not_overtaken(watch: Watch, landing: Landing) -> str | None:
     """A call never lands after a later grant was settled, unless EC2 itself was late with it."""
-    if landing.after is None or landing.at - landing.asked_at > IN_TIME_SECONDS:
+    if landing.after is None or _is_late(watch, landing, Allowance.LATE_ASSOCIATION):
         return None
     cluster_id, address = watch.world.region.ec2.addresses[landing.allocation_id]
     now = by_allocation(watch, cluster_id, landing.allocation_id)
-    if watch.world.region.is_of_old or now.term <= landing.term or now.phase is Phase.MOVING:
+    if now.term <= landing.term or now.phase is Phase.MOVING:
+        return None
+    if watch.allowances.allows(Allowance.REPLACED_TABLE_CALL, watch.world.region.is_of_old):
         return None
     return f"{address.resource} was moved by term {landing.term} after term {now.term} was settled"
+
+
+def _is_late(watch: Watch, landing: Landing, allowance: Allowance) -> bool:
+    """Return True if EC2 took longer than the allowance's limit to apply a call."""
+    return watch.allowances.allows(allowance, landing.at - landing.asked_at > allowance.seconds)
 
 
 def i8_own_cluster(watch: Watch, report: NodeReport) -> str | None:

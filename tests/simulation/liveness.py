@@ -1,7 +1,6 @@
 """What must not last: judged while faults go on, and in the calm at a run's end.
 
-Each bound is named after whom it waits for. Nothing here is forgiven; what a judge leaves out, it
-leaves out since somebody's order, or a service that does not answer, is the reason.
+The limits and the allowances are in `lab.limits`.
 """
 
 from __future__ import annotations
@@ -10,40 +9,21 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.answers import SILENT_MS
-from eip_arbiter.decision.claims import FIRST_WORD_MS, LONG_WAIT_MS
 from eip_arbiter.decision.snapshot import Phase
 from eip_contract.answer import FOREIGN, STRANGER
 
+from lab.limits import Allowance, Limit
 from simulation import truth
+from simulation.deadline import Deadline
 
 if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
     from simulation.world import SimulatedCluster
 
-START_SECONDS = 5.0
-"""A start, a stop before it, and what the grant between them takes."""
-TAGS_SECONDS = 65.0
-"""Tags are compared each minute: so long a change of them may not be known to the state."""
-COUNTER_SECONDS = 10.0
-"""An agent reads in the table, in calm each 5 s, that another's word was taken for its own."""
-ORDER_SECONDS = 30.0
-"""So long an order may stand that Pacemaker does not follow, while the service is where it was."""
-LEASE_SECONDS = 10.0
-"""The ban of an order's target that died lapses by then."""
 RECONNECT_SECONDS = 3.0
 """A call that began while there was no way gives up, and another one is made."""
-DRIFT_SECONDS = 15.0
-"""So long the metadata service may lag behind before an address that does not show is missed."""
-LOOK_SECONDS = 60.0
-"""No metadata service tells of an overlay address: only the watch finds that it is away. It looks
-each minute, and leaves alone what was moved within the last one, since EC2's descriptions may be
-late. At each look it moves one address of a cluster back."""
-LATE_SECONDS, NEVER = 3.0, -1e9
-SHOWN_SECONDS = 4.0
-"""The move of an overlay address lasts until EC2's descriptions show it."""
-LOST_COPY_SECONDS = 60.0
+NEVER = -1e9
 
 
 class Recovery:
@@ -57,8 +37,7 @@ class Recovery:
     def __init__(self, watch: Watch) -> None:
         self._watch = watch
         self._whole_since: dict[str, float] = {}
-        self._without: dict[tuple[str, str], float] = {}
-        self._most: dict[tuple[str, str], float] = {}
+        self._outages: dict[tuple[str, str], Deadline] = {}
         self._nameless: dict[tuple[str, str], float] = {}
         self._freed_at: dict[str, float] = {}
         self._told: set[tuple[str, str]] = set()
@@ -77,48 +56,62 @@ class Recovery:
                 self._judge(cluster, resource)
 
     def _forget(self, cluster: SimulatedCluster) -> None:
-        for key in [key for key in self._without if key[0] == cluster.cluster_id]:
-            del self._without[key]
+        for key in [key for key in self._outages if key[0] == cluster.cluster_id]:
+            self._outages.pop(key).close(self._watch.allowances)
 
     def _judge(self, cluster: SimulatedCluster, resource: str) -> None:
         watch, key = self._watch, (cluster.cluster_id, resource)
         problem = truth.problem_of(watch, cluster, resource)
         if problem is None:
-            self._without.pop(key, None)
-            self._most.pop(key, None)
+            if key in self._outages:
+                self._outages.pop(key).close(watch.allowances)
             return
         self._terminate_for_a_stranger(cluster, resource)
-        if self._waits_for_tags(cluster, key) or self._waits_for_a_person(cluster, resource):
-            self._without[key] = watch.now
+        limit = watch.world.setup.heartbeat_limit_seconds + Limit.START.seconds
+        outage = self._outages.setdefault(key, Deadline(watch.now, limit))
+        outage.seen_at = watch.now
+        if self._waits_for_tags(cluster, key):
+            outage.restarts[Allowance.TAG_REFRESH] = watch.now
             return
-        waited = watch.now - self._without.setdefault(key, watch.now)
+        if self._waits_for_a_person(cluster, resource):
+            outage.restarts[Allowance.MANUAL_REPAIR] = watch.now
+            return
+        waited = outage.elapsed_seconds(watch.allowances)
         self.longest = max(self.longest, waited)
-        most = self._allowed(cluster, resource)
-        if truth.lies_elsewhere(watch, cluster, resource):
-            watched = truth.watched_alone(watch, cluster)
-            most += LOOK_SECONDS * (1 + len(watched)) if resource in watched else DRIFT_SECONDS
-        most = self._most[key] = max(most, self._most.get(key, 0.0))
-        if waited > most and key not in self._told:
+        # The longest extension stays in force, because its cause ends before the service is back.
+        outage.extensions = max(
+            outage.extensions,
+            self._find_extensions(cluster, resource),
+            key=lambda allowances: sum(allowance.seconds for allowance in allowances),
+        )
+        if outage.is_missed(watch.allowances) and key not in self._told:
             self._told.add(key)
             why = "; ".join(reasons(watch, cluster, resource))
             watch.violate(f"i6_in_time: {problem} for {waited:.0f} s after all was whole: {why}")
 
-    def _allowed(self, cluster: SimulatedCluster, resource: str) -> float:
-        """For how long a resource may be without service, or its cluster busy with it."""
+    def _find_extensions(self, cluster: SimulatedCluster, resource: str) -> tuple[Allowance, ...]:
+        """Return the allowances that extend the recovery limit of a resource at this moment."""
         watch = self._watch
         address = truth.address_of(watch, cluster.cluster_id, resource)
         dead = {node.interface_id for node in cluster.nodes if node.stays_off}
-        reasons = (
-            (not address.term and dead & address.places_beside(()), FIRST_WORD_MS / 1000),
-            (address.order and truth.is_served(watch, cluster, resource), ORDER_SECONDS),
-            (resource in truth.watched_alone(watch, cluster), SHOWN_SECONDS),
-            (truth.is_leased(watch, cluster, resource), LEASE_SECONDS),
-            (any(map(self._is_behind_its_counter, cluster.nodes)), COUNTER_SECONDS),
-            (truth.died_unheard(watch, cluster, resource), LONG_WAIT_MS / 1000),
-            (any(n.owes(resource) for n in cluster.nodes), SILENT_MS / 1000),
+        overlays = truth.watched_alone(watch, cluster)
+        has_drifted = truth.lies_elsewhere(watch, cluster, resource)
+        conditions = {
+            Allowance.FIRST_REPORT: not address.term and dead & address.places_beside(()),
+            Allowance.PENDING_REQUEST: address.order and truth.is_served(watch, cluster, resource),
+            Allowance.ROUTE_VISIBILITY: resource in overlays,
+            Allowance.REQUEST_BAN: truth.is_leased(watch, cluster, resource),
+            Allowance.REUSED_REPORT_NUMBER: any(map(self._is_behind_its_counter, cluster.nodes)),
+            Allowance.NEW_ACTIVE_NODE: truth.died_unheard(watch, cluster, resource),
+            Allowance.REFUSED_START: any(node.owes(resource) for node in cluster.nodes),
+            Allowance.DRIFT_REPAIR: has_drifted and resource not in overlays,
+        }
+        # The reconciler skips an IP that has just moved, and repairs one IP of a cluster per run.
+        reconciler_runs = 1 + len(overlays) if has_drifted and resource in overlays else 0
+        return (
+            *(allowance for allowance, holds in conditions.items() if holds),
+            *[Allowance.ROUTE_REPAIR] * reconciler_runs,
         )
-        most = watch.world.setup.calm_seconds + START_SECONDS
-        return most + sum(seconds for holds, seconds in reasons if holds)
 
     def _is_behind_its_counter(self, node: Node) -> bool:
         heard = self._watch.heard.get(node.instance_id)
@@ -135,7 +128,8 @@ class Recovery:
         if known:
             self._nameless.pop(key, None)
             return False
-        return self._watch.now - self._nameless.setdefault(key, self._watch.now) < TAGS_SECONDS
+        since = self._nameless.setdefault(key, self._watch.now)
+        return self._watch.now - since < Allowance.TAG_REFRESH.seconds
 
     def _waits_for_a_person(self, cluster: SimulatedCluster, resource: str) -> bool:
         """Whether a new table found the address on a server outside the cluster, a minute ago.
@@ -151,7 +145,7 @@ class Recovery:
         if is_refused and outside & address.places_beside(()) and it not in self._freed_at:
             self._freed_at[it] = watch.now
             watch.world.meddle(cluster, cluster.nodes[0], takes_off=True, resource=resource)
-        return watch.now - self._freed_at.get(it, NEVER) < TAGS_SECONDS
+        return watch.now - self._freed_at.get(it, NEVER) < Allowance.MANUAL_REPAIR.seconds
 
     def _terminate_for_a_stranger(self, cluster: SimulatedCluster, resource: str) -> None:
         """All members died before a report could say that the survivors had met one of them.
@@ -172,31 +166,41 @@ class Recovery:
     def judge_moves(self) -> None:
         """Once a cluster is whole, one move of the arbiter's own accord brings an address home."""
         watch = self._watch
-        for cluster_id, since in self._whole_since.items():
-            for allocation_id, (owner, address) in watch.world.region.ec2.addresses.items():
-                # One grant may land twice, as when tags change its private address meanwhile.
-                found = (
-                    (at, rule)
-                    for at, rule, landing in watch.moves
-                    if landing.allocation_id == allocation_id
-                    and at > since
-                    and landing.after is not None
-                    and (allocation_id, landing.term) not in watch.moved_by_pacemaker
-                    # Its last word was kept back: as fresh as any other, where all else is right.
-                    and (allocation_id, landing.term) not in watch.granted_to_dead
-                    and rule not in ("R020", "none")
-                )
-                moves = list(dict.fromkeys(found))
-                # A start that is granted just before its time is over fails; the next one follows.
-                late = LATE_SECONDS + (SHOWN_SECONDS if address.private_ip_index is None else 0.0)
-                rules = [
-                    rule
-                    for (at, rule), (before, _) in zip(moves, [(NEVER, ""), *moves], strict=False)
-                    if rule != "R061" or at - before >= late
-                ]
-                if owner == cluster_id and len(rules) > 1:
-                    told = f"{address.resource} of {cluster_id} moved by {', '.join(rules)}"
-                    watch.violate(f"i6_one_move: {told} since {since:.0f} s, in the calm")
+        for allocation_id, (cluster_id, _) in watch.world.region.ec2.addresses.items():
+            if cluster_id in self._whole_since:
+                watch.check(i6_one_move, allocation_id, self._whole_since[cluster_id])
+
+
+def i6_one_move(watch: Watch, allocation_id: str, since: float) -> str | None:
+    """Check that the arbiter moved an IP at most once after its cluster became whole."""
+    ledger = watch.allowances
+    cluster_id, address = watch.world.region.ec2.addresses[allocation_id]
+    # One grant may land twice, as when tags change its private address meanwhile.
+    found = (
+        (at, rule)
+        for at, rule, landing in watch.moves
+        if landing.allocation_id == allocation_id
+        and at > since
+        and landing.after is not None
+        and rule not in ("R020", "none")
+        and not watch.is_move_excused(landing)
+        and not ledger.allows(
+            Allowance.DELAYED_CLAIM, (allocation_id, landing.term) in watch.granted_to_dead
+        )
+    )
+    moves = list(dict.fromkeys(found))
+    # A start that is granted just before its time is over fails; the next one follows.
+    late = ledger.extra_seconds(Allowance.LATE_GRANT)
+    late += ledger.extra_seconds(Allowance.ROUTE_VISIBILITY, address.private_ip_index is None)
+    rules = [
+        rule
+        for (at, rule), (before, _) in zip(moves, [(NEVER, ""), *moves], strict=False)
+        if rule != "R061" or at - before >= late
+    ]
+    if len(rules) <= 1:
+        return None
+    moved = f"{address.resource} of {cluster_id} moved by {', '.join(rules)}"
+    return f"{moved} since {since:.0f} s, after all faults had ended"
 
 
 def is_whole(watch: Watch, cluster: SimulatedCluster) -> bool:
@@ -216,12 +220,16 @@ def is_whole(watch: Watch, cluster: SimulatedCluster) -> bool:
 
 def is_well(node: Node) -> bool:
     """Whether a node's power, Pacemaker and agent, and its way to AWS, are all there."""
-    peer = node.peer
-    up = node.powered and peer.stack == "up" and not peer.process.frozen
-    agent = node.agent
-    serves = agent is not None and agent.serves and not agent.process.frozen
     heard = not node.aws_cut and node.loop.now >= node.way_back_at + RECONNECT_SECONDS
-    return up and not peer.pending and not peer.leaving and serves and heard
+    return is_running(node) and heard
+
+
+def is_running(node: Node) -> bool:
+    """Return True if a node has power, and its Pacemaker and its agent work."""
+    peer, agent = node.peer, node.agent
+    up = node.powered and peer.stack == "up" and not peer.process.frozen
+    serves = agent is not None and agent.serves and not agent.process.frozen
+    return up and not peer.pending and not peer.leaving and serves
 
 
 def reasons(watch: Watch, cluster: SimulatedCluster, resource: str) -> Iterator[str]:
@@ -257,7 +265,7 @@ class Lasting:
 
     def __init__(self, watch: Watch) -> None:
         self._watch = watch
-        self._since: dict[tuple[str, ...], float] = {}
+        self._deadlines: dict[tuple[str, str], Deadline] = {}
         self._looked_at: dict[tuple[str, str], float] = {}
 
     def look(self, cluster: SimulatedCluster, resource: str, running: Iterable[Node]) -> None:
@@ -268,33 +276,34 @@ class Lasting:
         holder = next((n for n in cluster.nodes if n.instance_id == address.holder), None)
         looked_at = self._looked_at.get((cluster.cluster_id, resource), watch.now)
         self._looked_at[cluster.cluster_id, resource] = watch.now
-        if watch.world.weather.is_bad or watch.is_paused(cluster):
-            self._hold(cluster.cluster_id, resource, watch.now - looked_at)
-            return
-        healthy = [n for n in running if n is not holder and hears(n)]
-        settled = address.phase is Phase.SETTLED and holder is not None
-        managed = cluster.pacemaker.configuration.manages(resource)
+        is_settled = address.phase is Phase.SETTLED and holder is not None
+        must_stop = is_settled and cluster.pacemaker.configuration.manages(resource)
+        suspension = Allowance.PAUSED if watch.is_paused(cluster) else None
+        suspension = Allowance.AWS_FAULT if watch.world.weather.is_bad else suspension
         for node in cluster.nodes:
-            lost = node in healthy and settled and managed
-            if lost and not node.is_plain(resource) and not any(node.troubles.values()):
-                self._lasts(LOST_COPY_SECONDS, "lost_copy_runs_on", node.key, resource)
-            else:
-                self._since.pop(("lost_copy_runs_on", node.key, resource), None)
+            key = (node.key, resource)
+            # The agent cannot stop a resource of another resource agent.
+            if must_stop and node in running and node is not holder and not node.is_plain(resource):
+                self._deadlines.setdefault(key, Deadline(watch.now, Limit.LOST_IP_STOP.seconds))
+            elif key in self._deadlines and not suspension:
+                self._deadlines.pop(key).close(watch.allowances)
+            if deadline := self._deadlines.get(key):
+                deadline.seen_at = watch.now
+                if suspension:
+                    deadline.suspend(suspension, looked_at, watch.now)
+                else:
+                    self._check_deadline(deadline, node, resource)
 
-    def _hold(self, cluster_id: str, resource: str, seconds: float) -> None:
-        """Time in which nobody could do anything does not count, and ends nothing."""
-        for key in self._since:
-            if key[1].startswith(cluster_id) and key[2] == resource:
-                self._since[key] += seconds
-
-    def _lasts(self, most: float, name: str, whose: str, resource: str) -> None:
-        watch, key = self._watch, (name, whose, resource)
-        since = self._since.setdefault(key, watch.now)
-        if watch.now - since > most:
-            self._since[key] = float("inf")
-            cluster = next(c for c in watch.world.clusters if whose.startswith(c.cluster_id))
-            why = "; ".join(reasons(watch, cluster, resource))
-            watch.violate(f"{name}: {resource} of {whose} for {most:.0f} s: {why}")
+    def _check_deadline(self, deadline: Deadline, node: Node, resource: str) -> None:
+        """Record a violation if a node has run a resource without its IP for too long."""
+        watch = self._watch
+        if not hears(node) or any(node.troubles.values()):
+            deadline.restarts[Allowance.NODE_UNREACHABLE] = watch.now
+        elif deadline.is_missed(watch.allowances):
+            limit = deadline.limit_seconds
+            deadline.limit_seconds = float("inf")  # one violation is enough
+            why = "; ".join(reasons(watch, watch.cluster_of(node), resource))
+            watch.violate(f"lost_copy_runs_on: {resource} of {node.key} for {limit:.0f} s: {why}")
 
 
 def hears(node: Node) -> bool:

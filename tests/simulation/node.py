@@ -50,7 +50,7 @@ class Node:
         self.incarnation = 0
         self.clock_offset = 0.0
         self.powered = False
-        self.powered_off_at = self.frozen_at = 0.0
+        self.powered_off_at = self.frozen_at = self.thawed_at = 0.0
         self.cuts_from_aws = 0
         self.way_back_at = float("-inf")
         self.stays_off = False
@@ -157,6 +157,7 @@ class Node:
 
     def thaw(self) -> None:
         """Everything here goes on."""
+        self.thawed_at = self.loop.now
         for process in self._processes():
             self.loop.thaw(process)
         self.cluster.corosync.woke()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.decision.snapshot import Order, Snapshot
 
+from lab.limits import Allowance, Limit
 from simulation import standing_by, truth
 
 if TYPE_CHECKING:
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from simulation.watch import Watch
 
 DONE = ("moved", "accepted", "cancelled", "paused", "resumed")
-SLACK_MS = 5_000
-SERVED_SECONDS, CALM_SECONDS = 15.0, 30.0
 
 
 def answer_is_true(
@@ -73,14 +72,25 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
         counts[f"order served within 15 s{weather}"] += 1
     elif is_void or not could:
         counts["order taken back, or its target could not serve"] += 1
-    elif watch.now - given_at < SERVED_SECONDS:
+    elif watch.now - given_at < Limit.FAILOVER_REQUEST.seconds:
         watch.world.loop.at(0.5, lambda: follow(watch, resource, order, given_at))
     else:
         counts[f"order not served within 15 s{weather}"] += 1
-        since = given_at - CALM_SECONDS
-        faults = [fault for fault in watch.faults if fault.at + fault.seconds > since]
-        if len(faults) <= 1 and watch.world.weather.struck_at < since and not has_it:
-            watch.violate(f"i9_orders: {order.id} to {node.key} is not served")
+        watch.check(i9_orders, order, given_at, has_it)
+
+
+def i9_orders(watch: Watch, order: Order, given_at: float, has_ip: bool) -> str | None:
+    """Return the violation for an overdue failover request, unless another fault delayed it."""
+    since = given_at - Allowance.REQUEST_DURING_FAULTS.seconds
+    faults = [fault for fault in watch.faults if fault.at + fault.seconds > since]
+    # The request itself is one of the faults.
+    has_other_fault = len(faults) > 1 or watch.world.weather.struck_at >= since
+    allows = watch.allowances.allows
+    if allows(Allowance.REQUEST_DURING_FAULTS, has_other_fault):
+        return None
+    if allows(Allowance.REQUEST_AFTER_MOVE, has_ip):
+        return None
+    return f"{order.id} to {watch.node(order.target).key} is not served"
 
 
 def i9_orders_end(watch: Watch) -> str | None:
@@ -104,7 +114,8 @@ def pause_is_not_shortened(watch: Watch, before: Snapshot, until_ms: int) -> str
     """A pause ends earlier than was said only by `resume`."""
     now_ms = watch.world.region.clock_ms()
     stands = before.paused_until_ms > now_ms
-    if until_ms == 0 or not stands or until_ms >= before.paused_until_ms - SLACK_MS:
+    slack_ms = 1000 * watch.allowances.extra_seconds(Allowance.CONCURRENT_PAUSE)
+    if until_ms == 0 or not stands or until_ms >= before.paused_until_ms - slack_ms:
         return None
     left = (before.paused_until_ms - until_ms) // 1000
     return f"a pause of {before.cluster_id} was made {left} s shorter by another one"

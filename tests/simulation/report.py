@@ -10,7 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from lab.limits import Suite, describe_usage, format_usage
+from simulation.serving import ONE_MOVE_PER_FAULT
+from simulation.standing_by import FINAL_FAILOVER, SERVES_DURING_FAULTS
 from simulation.world import Result
+
+CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, SERVES_DURING_FAULTS, FINAL_FAILOVER)
 
 
 @dataclass
@@ -26,6 +31,8 @@ class Summary:
     broken: Counter[str] = field(default_factory=Counter)
     moves: Counter[str] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
+    allowances_used: Counter[str] = field(default_factory=Counter)
+    applied: Counter[str] = field(default_factory=Counter)
     moves_per_fault: Counter[int] = field(default_factory=Counter)
     claim_to_grant: list[float] = field(default_factory=list)
     wrong_place: list[float] = field(default_factory=list)
@@ -38,6 +45,8 @@ class Summary:
         self.simulated_seconds += result.simulated_seconds
         for name in ("injected", "happened", "moves", "counts", "moves_per_fault"):
             getattr(self, name).update(getattr(result, name))
+        self.allowances_used.update(result.allowances_used)
+        self.applied.update(result.applied)
         self.claim_to_grant += result.claim_to_grant
         self.wrong_place += result.wrong_place
         self.settle.append(result.settle_seconds)
@@ -56,6 +65,7 @@ class Summary:
         """All figures."""
         return {
             "runs": self.runs,
+            "runs_by_conditional_check": {name: self.applied[name] for name in CONDITIONAL_CHECKS},
             "seconds": round(self.seconds, 1),
             "simulated_hours": round(self.simulated_seconds / 3600, 1),
             "faults": self.faults,
@@ -69,6 +79,7 @@ class Summary:
             "moves_per_fault": {str(k): v for k, v in sorted(self.moves_per_fault.items())},
             "all_well_after_faults_seconds": _spread(self.settle),
             "without_service_once_whole_seconds": _spread(self.recovery),
+            "allowances": describe_usage(Suite.SIMULATION, self.allowances_used),
             "violations_by_kind": dict(self.broken.most_common()),
             "violations": {str(seed): found for seed, found in sorted(self.failed.items())},
         }
@@ -97,7 +108,12 @@ class Summary:
             yield f"{text}: " + _counted(told[name])
         yield "moves per fault, where one came at a time: " + _counted(told["moves_per_fault"])
         yield f"grants off a node that ran the resource: {told['grants_off_a_node_that_ran_it']}"
+        yield from format_usage(Suite.SIMULATION, self.allowances_used)
         yield "runs by broken invariant: " + _counted(told["violations_by_kind"])
+        applied = told["runs_by_conditional_check"].items()
+        yield "conditional checks: " + ", ".join(
+            f'"{name}" applied in {count} of {self.runs} runs' for name, count in applied
+        )
         yield f"violations: {len(self.failed)} of {self.runs} runs"
 
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from eip_arbiter.decision.snapshot import Address, Phase
 
-from simulation.ec2 import DESCRIBED_SECONDS
-from simulation.invariants import CLEAR_SECONDS
+from lab.limits import Allowance
+from simulation.invariants import may_repair_redundantly
 from simulation.routes import RouteChange
 
 if TYPE_CHECKING:
@@ -33,12 +33,14 @@ def moved_back_was_away(watch: Watch, old: Address, after: Address) -> str | Non
     is_again = (old.phase, after.phase) == (Phase.SETTLED, Phase.MOVING)
     if old.private_ip_index is not None or not is_again or old.holder is None:
         return None
-    weather, ec2 = watch.world.weather, watch.world.region.ec2
+    ec2 = watch.world.region.ec2
     changed_at = [x.at for x in ec2.journal if x.allocation_id == old.allocation_id]
     # What EC2 tells may be from before a change.
-    seen_late = watch.now - changed_at[-1] < 2 * DESCRIBED_SECONDS
+    seen_late = watch.now - changed_at[-1] < 2 * watch.allowances.extra_seconds(
+        Allowance.STALE_DESCRIPTION
+    )
     where, holder = ec2.locate(old.allocation_id), watch.node(old.holder)
     is_away = where is None or where.interface_id != holder.interface_id
-    if is_away or seen_late or weather.is_bad or watch.now - weather.struck_at < CLEAR_SECONDS:
+    if is_away or seen_late or may_repair_redundantly(watch):
         return None
     return f"{old.resource} was moved back to {holder.key}, where all its tables led"

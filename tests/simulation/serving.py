@@ -8,10 +8,10 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.snapshot import Address, Phase
 
-from simulation.invariants import NEVER, UNDISTURBED_SECONDS, is_unforeseen
-from simulation.ports import FUNCTION_SECONDS
+from lab.limits import Allowance, Limit
+from simulation.invariants import NEVER, is_unforeseen
 from simulation.truth import (
     address_of,
     holders,
@@ -20,20 +20,17 @@ from simulation.truth import (
 )
 
 if TYPE_CHECKING:
+    from simulation.faults import Fault
     from simulation.node import Node
     from simulation.watch import Watch
 
-LONGEST_RECOVERY_SECONDS = 300.0
+ONE_MOVE_PER_FAULT = "one move for a fault"
+"""The name under which the summary counts the runs in which `i7_moves` applied."""
 STAYS_WELL_SECONDS = 20.0
-METADATA_LAG_SECONDS, START_SECONDS = 10.0, 60.0
-TOKEN_READ_SECONDS, SHOWN_SECONDS = 1.5, 10.0
+"""A run ends once everything has been healthy for this long."""
+TOKEN_READ_SECONDS = 1.5
+"""A start needs this long for its first read of the metadata service."""
 
-DEAF_SECONDS = 9.0
-"""A node that claims and is not taken in for so long is alone with what it sees itself."""
-
-MOVE_SECONDS = 2.0
-RESERVE_SECONDS = 3.0
-JUST_NOW_SECONDS = 3.0
 SEVERAL_IN_ONE = (
     "partition_flapping",
     "long_stop",
@@ -55,7 +52,7 @@ def i5_replay(watch: Watch, before: list[tuple[str, str, str | None, int]]) -> s
 
 def i6_recovers(watch: Watch) -> str | None:
     """Once faults end, the address is on the node that Pacemaker runs it on, and only one does."""
-    return f"not well {LONGEST_RECOVERY_SECONDS:.0f} s after all faults: " + "; ".join(
+    return f"not well {Limit.HEALTHY.seconds:.0f} s after all faults: " + "; ".join(
         problem for problem in problems_of(watch)
     )
 
@@ -66,43 +63,28 @@ def i6_dead_holder_is_replaced(watch: Watch, node: Node, resource: str) -> str |
     Nor does it give up between its grant and the settlement. Judged where the control plane was
     well and in reach, the start waited in full, and no operator had a hand in it.
     """
-    cluster_id, weather = node.cluster_id, watch.world.weather
-    address = address_of(watch, cluster_id, resource)
-    began = watch.starts[node.instance_id, resource]
-    full_wait = watch.world.setup.start_seconds - RESERVE_SECONDS
+    address = address_of(watch, node.cluster_id, resource)
+    began, ledger = watch.starts[node.instance_id, resource], watch.allowances
+    full_wait = watch.world.setup.start_seconds - Limit.START_RESERVE.seconds
     if watch.now - began < full_wait or address.holder is None:
         return None
-    troubled_at = max(weather.struck_at, weather.front_at, watch.disturbed.get(node.instance_id, 0))
-    by_hand = (
-        address.order
-        or cluster_id in watch.paused_from
-        or watch.now - troubled_at < (watch.now - began + UNDISTURBED_SECONDS)
-    )
     holder = watch.node(address.holder or "")
     others = [n for n in watch.cluster_of(node).nodes if n not in (node, holder)]
-    if (
-        by_hand
-        or node.aws_cut
-        or node.way_back_at > began  # it may have claimed for a moment only
-        or watch.world.region.ec2.refused[node.interface_id]
-        or watch.world.region.routes.refused_until(address.allocation_id) > began
-        or watch.world.region.keeps_back(node.instance_id)
-        or weather.is_bad
-        or address.throttled  # EC2's rate limit may make it wait for longer than a start can
-        or any(n.peer.resources[resource].busy for n in others)
-    ):
+    is_contested = any(n.peer.resources[resource].busy for n in others)
+    if is_contested or _is_start_disturbed(watch, node, address, began):
         return None
     if holder is node:
         # Just before the end, unless the holder before fell silent when this start was nearly over.
         granted_for = watch.now - watch.grants[address.allocation_id, address.term].at
         _, before = watch.last_granted[address.allocation_id]
+        move_seconds = ledger.extra_seconds(Allowance.MOVE_IN_PROGRESS)
         if before and before != node.instance_id:
             dead_since = watch.node(before).stood_still_since()
-            granted_for += MOVE_SECONDS if dead_since <= began else 0.0
+            granted_for += move_seconds if dead_since <= began else 0.0
         gave_up = (
             f"{node.key} gave {resource} up before its grant of term {address.term} was settled"
         )
-        return gave_up if granted_for >= MOVE_SECONDS else None
+        return gave_up if granted_for >= move_seconds else None
     if holder.stood_still_since() <= began:
         return f"{node.key} was refused {resource}, whose holder {holder.key} stands still"
     there = holder.peer.resources[resource]
@@ -111,6 +93,47 @@ def i6_dead_holder_is_replaced(watch: Watch, node: Node, resource: str) -> str |
     if stopped and holder.peer.stack in ("up", "down"):
         return f"{node.key} was refused {resource}, which its holder {holder.key} had stopped"
     return None
+
+
+def _is_start_disturbed(watch: Watch, node: Node, address: Address, began: float) -> bool:
+    """Return True if an allowance excuses the failure of a start that began at this time."""
+    ledger, weather, region = watch.allowances, watch.world.weather, watch.world.region
+    troubled_at = max(weather.struck_at, weather.front_at, watch.disturbed.get(node.instance_id, 0))
+    is_unreachable = (
+        node.aws_cut
+        or node.way_back_at > began  # it may have claimed for a moment only
+        or region.keeps_back(node.instance_id)
+    )
+    has_aws_fault = (
+        weather.is_bad
+        or region.ec2.refused[node.interface_id]
+        or region.routes.refused_until(address.allocation_id) > began
+        or address.throttled  # EC2's rate limit may make it wait for longer than a start can
+    )
+    return (
+        ledger.covers(Allowance.RECENT_FAULT, began - troubled_at)
+        or ledger.allows(Allowance.AWS_FAULT, has_aws_fault)
+        or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
+        or ledger.allows(Allowance.PAUSED, address.order or node.cluster_id in watch.paused_from)
+    )
+
+
+def are_moves_checked(watch: Watch) -> bool:
+    """Return True if `i7_moves` has at least one fault to check in this run."""
+    setup = watch.world.setup
+    return (
+        setup.serial
+        and not setup.climate
+        and not all(_is_compound(watch, fault) for fault in watch.faults)
+    )
+
+
+def _is_compound(watch: Watch, fault: Fault) -> bool:
+    """Return True if an allowance treats this fault as several faults."""
+    allows = watch.allowances.allows
+    return allows(Allowance.COMPOUND_FAULT, fault.kind in SEVERAL_IN_ONE) or allows(
+        Allowance.MOVE_AFTER_PATH_CUT, fault in watch.faults_beside_a_mute_node
+    )
 
 
 def i7_moves(watch: Watch) -> str | None:
@@ -123,15 +146,12 @@ def i7_moves(watch: Watch) -> str | None:
     if not watch.world.setup.serial or watch.world.setup.climate:
         return None
     for fault, next_fault in itertools.pairwise([*watch.faults, None]):
-        if fault is None or fault.kind in SEVERAL_IN_ONE:
+        if fault is None or _is_compound(watch, fault):
             continue
-        if fault in watch.faults_beside_a_mute_node:
-            continue  # that an earlier move made a node mute is a second fault
         until = next_fault.at if next_fault else float("inf")
         own: dict[str, list[str]] = {}
         for at, rule, landing in watch.moves:
-            by_pacemaker = (landing.allocation_id, landing.term) in watch.moved_by_pacemaker
-            moved = landing.before and landing.after and not by_pacemaker
+            moved = landing.before and landing.after and not watch.is_move_excused(landing)
             if fault.at <= at < until and rule != "R020" and moved:
                 own.setdefault(landing.allocation_id, []).append(f"{rule} at {at:.1f}")
         for moves in own.values():
@@ -154,14 +174,20 @@ def i6_what_was_put_here_starts(watch: Watch, node: Node, resource: str) -> str 
     ours = here and address.holder == node.instance_id and address.phase is Phase.SETTLED
     journal = [x for x in ec2.journal if x.allocation_id == address.allocation_id]
     put = [x.at for x in journal if x.is_move]
-    ours = ours and bool(put)
-    late = ours and put[-1] > began + TOKEN_READ_SECONDS and watch.now - put[-1] > SHOWN_SECONDS
-    troubled = weather.is_bad or watch.now - weather.struck_at < watch.now - began
-    is_shown = address.private_ip_index is not None
-    cut = max(node.way_back_at, watch.disturbed.get(node.instance_id, NEVER))
-    troubled |= not is_shown and (node.aws_cut or watch.now - cut < SHOWN_SECONDS)
-    knows = node.agent is not None and node.agent.status is not None
-    if not late or troubled or not knows or watch.world.region.is_of_old:
+    if not ours or not put or put[-1] <= began + TOKEN_READ_SECONDS:
+        return None
+    ledger = watch.allowances
+    is_overlay = address.private_ip_index is None
+    cut_at = max(node.way_back_at, watch.disturbed.get(node.instance_id, NEVER))
+    has_read_state = node.agent is not None and node.agent.status is not None
+    if (
+        watch.now - put[-1] <= ledger.extra_seconds(Allowance.METADATA_LAG)
+        or (is_overlay and ledger.covers(Allowance.RECENT_OUTAGE, watch.now - cut_at))
+        or ledger.allows(Allowance.NODE_UNREACHABLE, is_overlay and node.aws_cut)
+        or ledger.allows(Allowance.AWS_FAULT, weather.is_bad or weather.struck_at > began)
+        or ledger.allows(Allowance.AGENT_STARTING, not has_read_state)
+        or ledger.allows(Allowance.REPLACED_TABLE_CALL, watch.world.region.is_of_old)
+    ):
         return None
     return f"{node.key} gave {resource} up {watch.now - put[-1]:.1f} s after EC2 put it there"
 
@@ -177,7 +203,7 @@ def i10_monitor(watch: Watch, node: Node, resource: str) -> str | None:
     if not here or address.holder != node.instance_id:
         return None
     put = [x.at for x in watch.world.region.ec2.journal if x.allocation_id == address.allocation_id]
-    if watch.now - put[-1] < METADATA_LAG_SECONDS:
+    if watch.allowances.covers(Allowance.METADATA_LAG, watch.now - put[-1]):
         return None
     return f"{node.key} was told that {resource} is lost, which it holds"
 
@@ -190,32 +216,81 @@ def i11_started_where_granted(watch: Watch, node: Node, resource: str) -> str | 
     answer with a table that was replaced.
     """
     address = address_of(watch, node.cluster_id, resource)
-    replaced = watch.now - watch.replaced_at < FUNCTION_SECONDS
-    if address.holder == node.instance_id or (replaced and not address.term):
+    if address.holder == node.instance_id:
         return None
-    was_at = places_of(watch, address.allocation_id)
-    until = [
-        at
-        for (_, where), (at, _) in zip(was_at, [*was_at[1:], (watch.now, "")], strict=True)
-        if where == node.interface_id
-    ]
+    ledger, now = watch.allowances, watch.now
+    granted_at, previous = watch.last_granted.get(address.allocation_id, (0.0, None))
+    if (
+        (
+            not address.term
+            and ledger.covers(Allowance.REPLACED_TABLE_RESPONSE, now - watch.replaced_at)
+        )
+        or _may_trust_metadata(watch, node, address)
+        or (
+            previous == node.instance_id
+            and ledger.covers(Allowance.GRANT_JUST_LOST, now - granted_at)
+        )
+        or (
+            ledger.covers(Allowance.FROZEN_START, now - node.thawed_at)
+            and _was_frozen_with_ip(watch, node, address)
+        )
+    ):
+        return None
+    return f"{node.key} started {resource}, which {address.holder} holds by term {address.term}"
+
+
+def _may_trust_metadata(watch: Watch, node: Node, address: Address) -> bool:
+    """Return True if an allowance lets this start rely on the metadata service alone."""
+    ledger, ec2 = watch.allowances, watch.world.region.ec2
     heard = watch.heard.get(node.instance_id)
-    unheard = node.aws_cut or heard is None or watch.now - heard.at > DEAF_SECONDS
-    if unheard and until and watch.now - until[-1] < METADATA_LAG_SECONDS:
-        return None
-    by_hand = [
+    unheard = node.aws_cut or heard is None or watch.now - heard.at > Limit.UNANSWERED_CLAIM.seconds
+    had_ip_until = _find_last_association(watch, node, address)
+    if unheard and ledger.covers(Allowance.METADATA_LAG, watch.now - had_ip_until):
+        return True
+    arrivals = [
         landing.at
-        for landing in watch.world.region.ec2.journal
+        for landing in ec2.journal
         if is_unforeseen(watch, address, landing)
         and landing.after
         and landing.after.interface_id == node.interface_id
     ]
-    public_ip = watch.world.region.ec2.addresses[address.allocation_id][1].public_ip
-    shown = public_ip in node.metadata_ips()
-    if by_hand and shown and watch.now - by_hand[-1] < START_SECONDS:
-        return None
-    at, before = watch.last_granted.get(address.allocation_id, (0.0, None))
-    frozen = watch.now - max(watch.disturbed.get(node.instance_id, 0.0), 0.0) < UNDISTURBED_SECONDS
-    if frozen or (before == node.instance_id and watch.now - at < JUST_NOW_SECONDS):
-        return None
-    return f"{node.key} started {resource}, which {address.holder} holds by term {address.term}"
+    is_shown = ec2.addresses[address.allocation_id][1].public_ip in node.metadata_ips()
+    since = max(arrivals, default=NEVER)
+    return is_shown and ledger.covers(Allowance.IP_MOVED_EXTERNALLY, watch.now - since)
+
+
+def _was_frozen_with_ip(watch: Watch, node: Node, address: Address) -> bool:
+    """Return True if the node froze during this start, at a time when the start could succeed.
+
+    Such a node resumes with a response or a metadata reading that was correct before the freeze
+    ended. No other fault can delay a start between the agent's verdict and Pacemaker's result.
+    """
+    if node.frozen_at < watch.starts[node.instance_id, address.resource]:
+        return False
+    grants = (*watch.grants.values(), *watch.old_grants.values())
+    lost_grant_at = max(
+        (
+            grant.at
+            for grant in grants
+            if grant.after.allocation_id == address.allocation_id
+            and grant.before.holder == node.instance_id
+        ),
+        default=NEVER,
+    )
+    # Both sources may already have been out of date when the node froze.
+    ledger, had_ip_until = watch.allowances, _find_last_association(watch, node, address)
+    had_grant = node.frozen_at < lost_grant_at + ledger.extra_seconds(Allowance.GRANT_JUST_LOST)
+    return had_grant or node.frozen_at < had_ip_until + ledger.extra_seconds(Allowance.METADATA_LAG)
+
+
+def _find_last_association(watch: Watch, node: Node, address: Address) -> float:
+    """Return the last time at which EC2 had the IP on this node, or `NEVER`."""
+    places = [*places_of(watch, address.allocation_id), (watch.now, "")]
+    return max(
+        (
+            until
+            for (_, where), (until, _) in itertools.pairwise(places)
+            if where == node.interface_id
+        ),
+        default=NEVER,
+    )

@@ -8,9 +8,7 @@ import itertools
 import random
 from dataclasses import dataclass, replace
 
-import timing_rule
-from eip_arbiter.decision.policy import Policy
-
+from lab.limits import Limit
 from simulation import versions
 from simulation.faults import (
     AIMED,
@@ -30,8 +28,6 @@ from simulation.faults import (
     with_more,
 )
 from simulation.overlay import Overlay, with_overlay
-from simulation.ports import EC2_CLIENT_SECONDS
-from simulation.product import Settings
 from simulation.weather import CLIMATE_LIMITS
 
 FIRST_FAULT_SECONDS = 30.0
@@ -71,6 +67,8 @@ JUDGED_IN_THE_CALM = ("drifts", "needed_after_a_refusal")
 METADATA_LAG_SECONDS = 8.0
 """The metadata service lags behind EC2 by so much at the most."""
 
+LONGEST_ANSWER_MS = int(1000 * Limit.LONGEST_RESPONSE.seconds)
+
 MOST_SKEW_SECONDS, ENVIRONMENTS = 0.5, 4
 """Any two environments' clocks differ by up to a second."""
 
@@ -85,7 +83,8 @@ class Setup:
     `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
     `lasting`: a few faults begin and stay, and EC2 takes a second for a move.
     `newer`: which part is of the next version, if any. `strangers`: the node names of another
-    Corosync cluster, whose instances have the first cluster's tag.
+    Corosync cluster, whose instances have the first cluster's tag. `calm_seconds`: the agent's
+    report interval in an experiment; None leaves the agent's default in force.
     """
 
     seed: int
@@ -98,7 +97,7 @@ class Setup:
     serial: bool
     calm_from: float
     answer_ms: int = 3_000
-    calm_seconds: float = Settings().calm_seconds
+    calm_seconds: float | None = None
     blocks: bool = True
     plain: bool = False
     later: bool = False
@@ -113,6 +112,11 @@ class Setup:
     lasting: bool = False
     newer: str = ""
     strangers: tuple[str, ...] = ()
+
+    @property
+    def heartbeat_limit_seconds(self) -> float:
+        """Return the report interval that the checks assume, never the agent's own default."""
+        return self.calm_seconds or Limit.HEARTBEAT.seconds
 
 
 def make_setup(seed: int) -> Setup:
@@ -206,7 +210,7 @@ def _with_elastic_ips(seed: int) -> Setup:
         later=0.4 <= second < 0.6,
         spares=tuple(size > 2 and rng.random() < 0.4 for size in sizes),
         skews=_skews(rng) if rng.random() < 0.25 else (),
-        answer_ms=rng.choice((3_000, 3_000, 3_000, longest_answer_ms())),
+        answer_ms=rng.choice((3_000, 3_000, 3_000, LONGEST_ANSWER_MS)),
         public_ways=public_ways,
         second_way=second_way,
         start_seconds=start_seconds,
@@ -216,14 +220,6 @@ def _with_elastic_ips(seed: int) -> Setup:
 def _skews(rng: random.Random) -> tuple[float, ...]:
     most = MOST_SKEW_SECONDS
     return tuple(rng.uniform(-most, most) for _ in range(ENVIRONMENTS))
-
-
-def longest_answer_ms() -> int:
-    """The longest answer time in whole seconds that docs/timing.md lets any installation have."""
-    least_ms = int(LEAST_START_SECONDS * 1000)
-    policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000))
-    allowed = (ms for ms in range(1_000, least_ms, 1_000))
-    return max(ms for ms in allowed if timing_rule.holds(replace(policy, answer_ms=ms)))
 
 
 def aimed_setup(seed: int, kinds: list[str]) -> Setup:
@@ -244,7 +240,7 @@ def aimed_setup(seed: int, kinds: list[str]) -> Setup:
         faults=tuple(faults),
         serial=False,
         calm_from=faults[-1].at + faults[-1].seconds + rng.uniform(1.0, 20.0),
-        answer_ms=rng.choice((3_000, longest_answer_ms())),
+        answer_ms=rng.choice((3_000, LONGEST_ANSWER_MS)),
         blocks=rng.random() < 0.75,
         plain=plain,
         spares=(False,),

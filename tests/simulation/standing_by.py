@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from lab.limits import Allowance, Limit
 from simulation import liveness, truth
 
 if TYPE_CHECKING:
@@ -11,10 +12,9 @@ if TYPE_CHECKING:
     from simulation.watch import Watch
     from simulation.world import SimulatedCluster
 
-MOST_SECONDS = 30.0
-TOLD_SECONDS = 15.0
-MAPPING_SECONDS = 20.0
-"""So long a move may cut a node's only way to AWS. Meanwhile it is no node that could serve."""
+SERVES_DURING_FAULTS = f"a node serves within {Limit.SERVICE_DURING_FAULTS.seconds} s"
+FINAL_FAILOVER = "the final failover works"
+"""The names under which the summary counts the runs in which these checks applied."""
 
 
 def serves(watch: Watch, node: Node) -> bool:
@@ -57,9 +57,13 @@ class Unserved:
         """One look."""
         watch, nodes = self._watch, self._cluster.nodes
         fit = [n.name for n in nodes if all(could_serve(watch, n, r) for r in n.resources)]
+        if fit and watch.faults:
+            watch.world.result.applied.add(SERVES_DURING_FAULTS)
         if not fit or not watch.faults or any(serves(watch, node) for node in nodes):
             self._since = watch.now
-        elif watch.now - max(self._since, watch.faults[-1].at) > MOST_SECONDS:
+        elif (
+            watch.now - max(self._since, watch.faults[-1].at) > Limit.SERVICE_DURING_FAULTS.seconds
+        ):
             self._since = float("inf")
             why = "; ".join(liveness.reasons(watch, self._cluster, nodes[0].resources[-1]))
             watch.violate(f"somebody_serves: nobody does, though {fit} could: {why}")
@@ -70,36 +74,55 @@ def hopeless_start_is_told(watch: Watch, node: Node, resource: str) -> str | Non
     began = watch.starts[node.instance_id, resource]
     since = max(began, watch.paused_from.get(node.cluster_id, watch.now))
     is_holder = truth.address_of(watch, node.cluster_id, resource).holder == node.instance_id
+    if not watch.world.setup.lasting or is_holder:
+        return None
     is_heard = liveness.hears(node) and watch.disturbed.get(node.instance_id, 0.0) < since
-    if (
-        watch.world.setup.lasting
-        and is_heard
-        and not is_holder
-        and watch.now - since > TOLD_SECONDS
-    ):
-        return f"{node.key} waited {watch.now - since:.0f} s for {resource} in a paused cluster"
-    return None
+    if watch.now - since <= Limit.PAUSED_START.seconds:
+        return None
+    if watch.allowances.allows(Allowance.NODE_UNREACHABLE, not is_heard):
+        return None
+    return f"{node.key} waited {watch.now - since:.0f} s for {resource} in a paused cluster"
 
 
-def next_failover_works(watch: Watch) -> str | None:
-    """Once all is well, the active node of the first cluster dies, and another one serves."""
+def run_final_failover(watch: Watch) -> None:
+    """Cut the power of the first cluster's active node, and check that another node serves."""
     cluster, resource = watch.world.clusters[0], "eip"
     active = next((node for node in cluster.nodes if truth.runs(node, resource)), None)
     others = [node for node in cluster.nodes if node is not active]
     if not active or not cluster.may_lose(active) or not liveness.is_whole(watch, cluster):
-        return None
+        return
     if not any(could_serve(watch, node, resource) for node in others):
-        return None
+        return
+    watch.world.result.applied.add(FINAL_FAILOVER)
     watch.world.tell(f"FAULT the next failover: {active.key} loses its power")
-    watch.world.watch.disturb(active)
+    watch.disturb(active)
     active.cut_power()
-    end, last = watch.now + MOST_SECONDS, watch.now + MOST_SECONDS + MAPPING_SECONDS
-    while watch.now < min(end, last):
+    limit, began = Limit.SERVICE_DURING_FAULTS.seconds, watch.now
+    waited = cut_seconds = 0
+    while waited < limit + min(cut_seconds, Allowance.MOVE_CUTS_PATH.seconds):
         watch.world.loop.run_until(watch.now + 1.0)
+        waited += 1
         if truth.is_served(watch, cluster, resource):
-            return None
+            watch.allowances.used.update([Allowance.MOVE_CUTS_PATH.key] if waited > limit else [])
+            return
         if not any(map(liveness.hears, others)):
-            end += 1.0
-    return f"nobody took over from {active.key}: " + "; ".join(
-        liveness.reasons(watch, cluster, resource)
+            cut_seconds += any(_is_cut_by_arriving_ip(watch, node, began) for node in others)
+    reasons = "; ".join(liveness.reasons(watch, cluster, resource))
+    watch.violate(f"next_failover_works: no node took over from {active.key}: {reasons}")
+
+
+def _is_cut_by_arriving_ip(watch: Watch, node: Node, since: float) -> bool:
+    """Return True if the node's only problem is an Elastic IP that arrived after `since`.
+
+    EC2 then releases the node's own public address, and the agent must reconnect afterward.
+    """
+    ec2 = watch.world.region.ec2
+    has_new_ip = any(
+        landing.at > since
+        and landing.after is not None
+        and landing.after.interface_id == node.interface_id
+        and ec2.locate(landing.allocation_id) == landing.after
+        for landing in ec2.journal
     )
+    is_cut = not node.cuts_from_aws and watch.now < node.way_back_at + liveness.RECONNECT_SECONDS
+    return has_new_ip and is_cut and liveness.is_running(node)

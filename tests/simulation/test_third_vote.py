@@ -5,7 +5,6 @@ Corosync, Pacemaker and the network are fakes. The real ones are in tests/cluste
 
 from __future__ import annotations
 
-import contextlib
 import heapq
 import itertools
 import os
@@ -26,6 +25,7 @@ from eip_contract.report import NodeReport, Suspect
 from eip_contract.state_item import ClusterStatus, read_plain
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
 
+from lab.limits import Allowance, Limit
 from simulation.memory_store import MemoryStore
 from simulation.product import NEVER, OPEN, Lease, PacemakerView, Sight, voter
 
@@ -62,6 +62,8 @@ class World:
         self.machines, self.rings = (Machine(1), Machine(2)), itertools.count(8, 4)
         self.due: list[tuple[float, int, Callable[[], object]]] = []
         self.ids, self.words = itertools.count(), Counter[str]()
+        # How long both nodes have had quorum, and for how long in total they may.
+        self.overlap_seconds = self.overlap_limit_seconds = 0.0
         self.slow, self.late = 0.0, self.random.choice((0.2, 2.0, 15.0))
         # A few kinds in each run: all at once undo each other before a lease has run out.
         self.kinds, self.pause = ["aws", *self.random.sample(KINDS, 3)], self.random.choice((3, 15))
@@ -93,7 +95,8 @@ class World:
             for machine in self.machines:
                 if machine.powered and not machine.hung:
                     self.step(machine)
-            assert len(self.quorate) <= 1, f"two votes after {self.now} s"
+            self.overlap_seconds += TICK * (len(self.quorate) > 1)
+            assert self.overlap_seconds <= self.overlap_limit_seconds, f"two votes at {self.now} s"
 
     def fault(self, m: Machine) -> None:
         kind = self.random.choice(self.kinds)
@@ -249,12 +252,28 @@ def test_a_winner_whose_service_has_failed_hands_the_vote_over_once() -> None:
         world.run(1, faults=False)
 
 
-def test_a_winner_that_ec2_stops_gives_up_as_soon_as_it_hears_of_it() -> None:
+@pytest.mark.parametrize("delay_seconds", [0.0, 0.25, 0.5, 0.75])
+def test_quorum_overlaps_briefly_when_ec2_reports_the_winner_as_stopping(
+    delay_seconds: float,
+) -> None:
+    """The delay places EC2's event at each point between two of the winner's reports."""
     world = split()
+    world.run(delay_seconds, faults=False)
+    world.overlap_limit_seconds = Allowance.VOTE_AFTER_STOP_EVENT.seconds
     world.store.record_instance_state(instance_id(1), "stopping", world.now_ms)
-    for _ in range(int(3 / TICK)):
-        with contextlib.suppress(AssertionError):  # until it hears of it, both have the vote
-            world.run(TICK, faults=False)
+    world.run(3, faults=False)
+    assert world.quorate == [2]
+    world.overlap_limit_seconds = world.overlap_seconds
+    world.run(60, faults=False)
+    assert world.quorate == [2]
+
+
+def test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_response() -> None:
+    world = split()
+    world.machines[0].hears = False
+    world.overlap_limit_seconds = Limit.VOTE_LEASE.seconds
+    world.store.record_instance_state(instance_id(1), "stopping", world.now_ms)
+    world.run(60, faults=False)
     assert world.quorate == [2]
 
 
@@ -267,10 +286,22 @@ def _never_keeps(node: Node) -> Ballot:
     [
         (votes, "LAPSE_MS", 15_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
         (voter, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (
+            voter,
+            "LEASE_MS",
+            60_000,
+            test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_response,
+        ),
         (Node, "ballot", property(_never_keeps), test_a_lone_survivor_keeps_the_vote_without_aws),
         (voter, "BACK_SECONDS", 0, test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too),
     ],
-    ids=["early lapse", "long lease", "keeping is ignored", "all look silent after an outage"],
+    ids=[
+        "early lapse",
+        "long lease",
+        "long overlap",
+        "keeping is ignored",
+        "all look silent after an outage",
+    ],
 )
 def test_a_planted_bug_is_found(
     monkeypatch: pytest.MonkeyPatch,

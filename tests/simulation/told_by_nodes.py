@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
+from lab.limits import Allowance
 from simulation import invariants, liveness, serving, standing_by, truth, ways
 from simulation.watch import NEVER, Watch
 
@@ -15,8 +16,23 @@ if TYPE_CHECKING:
     from simulation.world import SimulatedCluster
 
 NOT_RUNNING = 7
-LOOK_SECONDS = 6.0
-"""How old what a look saw may be while the next one hangs."""
+
+
+def release_is_said(watch: Watch, node: Node, resource: str, incarnation: int) -> str | None:
+    """Check that a node that is shutting down has reported the stop of its resource."""
+    stopped_at = watch.planned_stops.get((node.instance_id, resource), NEVER)
+    reported_at = watch.released_at.get((node.instance_id, resource), NEVER)
+    if stopped_at <= watch.now - 4.0 or reported_at >= stopped_at - 1.0:
+        return None
+    ledger, weather = watch.allowances, watch.world.weather
+    is_unreachable = node.aws_cut or node.incarnation != incarnation or node.is_frozen
+    if (
+        ledger.covers(Allowance.RECENT_OUTAGE, watch.now - weather.struck_at)
+        or ledger.allows(Allowance.AWS_FAULT, weather.is_bad)
+        or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
+    ):
+        return None
+    return f"{node.key} stopped {resource} and did not report it"
 
 
 class ToldByNodes(Watch):
@@ -79,16 +95,12 @@ class ToldByNodes(Watch):
                 and truth.runs(node, r)
                 # The resource agent has told that it stops, a moment before Pacemaker has it so.
                 and (node.instance_id, r) not in self.not_running
-                # A start that nobody tells the agent of is seen by its next look.
-                and not (
-                    node.is_plain(r) and self.now - node.peer.resources[r].since < LOOK_SECONDS
-                )
             ]
-            # So is the end of bad health.
-            was_red = self.now - self.recovered_at.get(node.instance_id, 0.0) < LOOK_SECONDS
-            is_red = node.cluster.configuration.red[node.name] or (report.failing and was_red)
-            if running and not is_red:
+            if running and not node.cluster.configuration.red[node.name]:
                 self.ran_when_sent[key] = frozenset(running)
+                self.changed_just_before |= {
+                    (key, r) for r in running if self._has_just_changed(node, report, r)
+                }
         if node.agent and report is node.agent.last_report:
             self.sayings.said(node, report)
 
@@ -104,6 +116,13 @@ class ToldByNodes(Watch):
             next_ms=report.next_report_within_ms,
         )
 
+    def _has_just_changed(self, node: Node, report: NodeReport, resource: str) -> bool:
+        """Return True after a recent change that the agent sees only at its next poll."""
+        since = self.now - Allowance.STALE_VIEW.seconds
+        has_started = node.is_plain(resource) and node.peer.resources[resource].since > since
+        has_recovered = self.recovered_at.get(node.instance_id, 0.0) > since
+        return has_started or bool(report.failing and has_recovered)
+
     def rebooted(self, node: Node) -> None:
         """A node that is well is shut down; what it runs is stopped, and that has to be said."""
         running = [r for r in node.resources if truth.runs(node, r) and not node.is_plain(r)]
@@ -114,16 +133,11 @@ class ToldByNodes(Watch):
             return
         incarnation = node.incarnation
 
-        def judge() -> None:
-            bad = self.world.weather.is_bad or self.now - self.world.weather.struck_at < 10.0
+        def check_all() -> None:
             for resource in managed:
-                stopped_at = self.planned_stops.get((node.instance_id, resource), NEVER)
-                said = self.released_at.get((node.instance_id, resource), NEVER)
-                silent = node.aws_cut or node.incarnation != incarnation or node.is_frozen
-                if stopped_at > self.now - 4.0 and said < stopped_at - 1.0 and not (bad or silent):
-                    self.violate(f"release_is_said: {node.key} stopped {resource} without a word")
+                self.check(release_is_said, node, resource, incarnation)
 
-        self.world.loop.at(3.5, judge)
+        self.world.loop.at(3.5, check_all)
 
     def fault(self, cluster: SimulatedCluster, fault: Fault) -> None:
         """A fault begins."""

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.policy import LATE_MS
 from eip_arbiter.decision.snapshot import Address, Snapshot
 from eip_arbiter.ports import Committed
 from eip_contract.report import NodeReport
 
+from lab.limits import Allowance, Limit
 from simulation import bounds, evidence, invariants, operators, routing, strangers, truth, ways
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
 
 RULE_ID = re.compile(r"R\d{3}")
 MINUTE_SECONDS = 60.0
-PLANNED_SECONDS = 60.0
 FOLLOWS_PACEMAKER = ("R050", "R061")
 """Rules by which an address follows a resource that Pacemaker moved."""
 
@@ -41,7 +41,7 @@ class ToldByRegion(Watch):
             # A write may be slow: what counts is when the arbiter got the report in its hands.
             at = received_at_ms / 1000 - EPOCH_SECONDS - self.world.region.clock_error()
             heard = outcome.snapshot.nodes[report.instance_id].report
-            if heard and heard.late_ms > LATE_MS:
+            if heard and heard.late_ms > 1000 * Limit.LATE_REPORT.seconds:
                 # What EventBridge kept back is no answer to what was asked meanwhile.
                 at = self.sent[report.instance_id, report.incarnation, report.seq]
             self.heard[report.instance_id] = Heard(at, report)
@@ -93,13 +93,16 @@ class ToldByRegion(Watch):
         if stopped_at > self.last_granted.get(after.allocation_id, (NEVER, None))[0]:
             # The node that Pacemaker chose cannot claim before it has a way to AWS.
             stopped_at = max(stopped_at, self.node(after.holder).way_back_at)
-        if after.rule in FOLLOWS_PACEMAKER and self.now - stopped_at < PLANNED_SECONDS:
+        if (
+            after.rule in FOLLOWS_PACEMAKER
+            and self.now - stopped_at < Allowance.PACEMAKER_MOVE.seconds
+        ):
             self.moved_by_pacemaker.add(key)
         if (
             after.rule in ("R061", "R070")
             and (old.holder or "", after.resource) in self.gave_up_mute
         ):
-            self.moved_by_pacemaker.add(key)
+            self.moved_after_path_cut.add(key)
         if not self.node(after.holder).powered:
             self.granted_to_dead.add(key)
         self.grants[key] = Grant(self.now, after.holder, old, after)
@@ -125,6 +128,9 @@ class ToldByRegion(Watch):
         result = self.world.result
         changed = "" if after.holder != old.holder else " (same holder)"
         result.moves[after.rule + changed] += 1
+        if old.holder and not changed and not truth.is_sent(self, old, after):
+            was_running = truth.runs(self.node(old.holder), old.resource)
+            result.counts["moves off a node that ran it"] += was_running
         started = self.starts.get((after.holder or "", after.resource))
         waits = started is not None and self.now - started < self.world.setup.start_seconds
         if not changed and waits and started is not None and after.rule != "R020":
@@ -212,7 +218,7 @@ class ToldByRegion(Watch):
     def pause_written(self, before: Snapshot, until_ms: int) -> None:
         """The store took a pause, or its end."""
         self.record("pause", cluster=before.cluster_id, until_ms=until_ms)
-        problem = operators.pause_is_not_shortened(self, before, until_ms)
-        if problem:
+        check = functools.partial(operators.pause_is_not_shortened, self, before, until_ms)
+        for problem in self.allowances.evaluate(lambda: [check()]):
             self.violate(f"pause_is_not_shortened: {problem}")
             self.paused_from.pop(before.cluster_id, None)

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING
 from eip_arbiter.decision.snapshot import Address, Phase
 from eip_contract.report import NodeReport
 
+from lab.limits import Limit
+
 if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
     from simulation.world import SimulatedCluster
 
 
-UNREAD_START_MS = 5_000
 UNHEARD_SECONDS = 3.0
 """A grant settles within two, and EventBridge's stamps have whole seconds."""
 REAL_QUORUM = ("majority", "device")
@@ -30,7 +31,7 @@ def claims(report: NodeReport, resource: str) -> bool:
     if state is None or report.failing:
         return False
     if report.pacemaker.state == "unknown":
-        return state.state == "starting" and state.for_ms <= UNREAD_START_MS
+        return state.state == "starting" and state.for_ms <= 1000 * Limit.UNCONFIRMED_START.seconds
     return state.state in ("started", "starting") and report.pacemaker.state != "offline"
 
 
@@ -155,7 +156,7 @@ def died_unheard(watch: Watch, cluster: SimulatedCluster, resource: str) -> bool
     if holder is None or heard is None or holder.powered:
         return False
     granted_at, _ = watch.last_granted.get(address.allocation_id, (0.0, None))
-    until_the_grant = granted_at - watch.world.region.policy.move_ms / 1000
+    until_the_grant = granted_at - Limit.MOVE_DEADLINE.seconds
     return until_the_grant < heard.at < granted_at + UNHEARD_SECONDS
 
 

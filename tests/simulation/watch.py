@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from eip_arbiter.decision.snapshot import Address
 from eip_contract.report import NodeReport
 
+from lab.limits import Allowance, AllowanceLedger
 from simulation import bounds
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
@@ -52,6 +53,7 @@ class Watch:
 
     world: World
     violations: list[str] = field(default_factory=list)
+    allowances: AllowanceLedger = field(default_factory=AllowanceLedger)
     heard: dict[str, Heard] = field(default_factory=dict)
     claimed: dict[tuple[str, str], Heard] = field(default_factory=dict)
     """The last claim of each node for each resource: nothing else is a holder's answer."""
@@ -88,6 +90,9 @@ class Watch:
     ran_when_sent: dict[tuple[str, int, int], frozenset[str]] = field(default_factory=dict)
     """The resources that ran unharmed where and when it left."""
 
+    changed_just_before: set[tuple[tuple[str, int, int], str]] = field(default_factory=set)
+    """Reports and resources of `ran_when_sent` whose state the agent may not have polled yet."""
+
     last_granted: dict[str, tuple[float, str | None]] = field(default_factory=dict)
     """By allocation: when, and who had it before."""
 
@@ -106,8 +111,12 @@ class Watch:
     """Nodes whose start gave up while its own move kept the grant from it, with the resource."""
 
     moved_by_pacemaker: set[tuple[str, int]] = field(default_factory=set)
-    granted_to_dead: set[tuple[str, int]] = field(default_factory=set)
     """Grants that only followed such a stop: allocation and term."""
+
+    moved_after_path_cut: set[tuple[str, int]] = field(default_factory=set)
+    """Grants that took the IP from a node in `gave_up_mute`."""
+
+    granted_to_dead: set[tuple[str, int]] = field(default_factory=set)
 
     _arrived: set[tuple[str, int]] = field(default_factory=set)
     """Grants of overlay addresses that were carried out once."""
@@ -132,9 +141,11 @@ class Watch:
         self.world.event_log.record(self.now, kind, **fields)
 
     def check(self, judge: Callable[..., str | None], *arguments: Any) -> None:
-        """Notes what an invariant has to say."""
-        problem = judge(self, *arguments)
-        if problem:
+        """Evaluate an invariant, and record its violation or the allowances that it needed.
+
+        The invariant may be called several times, so it must not change anything.
+        """
+        for problem in self.allowances.evaluate(lambda: [judge(self, *arguments)]):
             self.violate(f"{judge.__name__}: {problem}")
 
     def violate(self, text: str) -> None:
@@ -165,4 +176,12 @@ class Watch:
         """By how much the arbiter's clock may have misjudged a duration that began then."""
         skews = self.world.setup.skews
         apart = max(skews) - min(skews) if skews else 0.0
-        return apart + math.fsum(seconds for at, seconds in self.clock_jumps if at >= since)
+        error = apart + math.fsum(seconds for at, seconds in self.clock_jumps if at >= since)
+        return error if self.allowances.allows(Allowance.CLOCK_ERROR, error) else 0.0
+
+    def is_move_excused(self, landing: Landing) -> bool:
+        """Return True if an allowance keeps this move from counting as the arbiter's own."""
+        key, allows = (landing.allocation_id, landing.term), self.allowances.allows
+        return allows(Allowance.PACEMAKER_MOVE, key in self.moved_by_pacemaker) or allows(
+            Allowance.MOVE_AFTER_PATH_CUT, key in self.moved_after_path_cut
+        )

@@ -11,10 +11,10 @@ import random
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.claims import LONG_WAIT_MS, MAPPING_MS
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.ports import Association
 
+from lab.limits import Allowance, Limit
 from simulation.ec2 import Landing
 from simulation.node import Node
 from simulation.truth import UNHEARD_SECONDS
@@ -76,12 +76,12 @@ def i2_mute_by_a_move_to_it(
     there = [each for each in before.addresses.values() if each.holder == old.holder]
     last = max((a for a in there if a.phase is Phase.SETTLED), key=lambda a: a.changed_at_ms)
     held_ms = after.changed_at_ms - last.changed_at_ms
-    mute = is_cut_by_its_own_move(holder) and held_ms < MAPPING_MS
+    mute = is_cut_by_its_own_move(holder) and held_ms < 1000 * Limit.PATH_CUT.seconds
     if not mute or not _lives_with(holder, old.resource) or _has_long_waited(watch, after):
         return None
-    heard, policy = watch.heard.get(holder.instance_id), watch.world.region.policy
+    heard = watch.heard.get(holder.instance_id)
     granted_at, _ = watch.last_granted.get(last.allocation_id, (0.0, None))
-    long_ago = watch.now - (held_ms + policy.move_ms) / 1000 + 1.0
+    long_ago = watch.now - held_ms / 1000 - Limit.MOVE_DEADLINE.seconds + 1.0
     if heard is None or not long_ago <= heard.at <= granted_at + UNHEARD_SECONDS:
         return None
     what = f"{held_ms} ms after {last.resource} came there"
@@ -98,4 +98,7 @@ def _lives_with(node: Node, resource: str) -> bool:
 def _has_long_waited(watch: Watch, after: Address) -> bool:
     claim = watch.heard.get(after.holder or "")
     state = claim.report.resources[after.resource] if claim else None
-    return state is not None and state.state == "starting" and state.for_ms >= LONG_WAIT_MS
+    if state is None or state.state != "starting":
+        return False
+    allowance = Allowance.NEW_ACTIVE_NODE
+    return watch.allowances.allows(allowance, state.for_ms >= 1000 * allowance.seconds)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
+from lab.limits import Limit
 from simulation import bounds, liveness, operators, serving, standing_by, truth
 from simulation.sampler import Sampler
 from simulation.told_by_nodes import ToldByNodes
@@ -54,7 +55,7 @@ class Witness(ToldByRegion, ToldByNodes):
         world.loop.run_until(world.setup.calm_from)
         well_since: float | None = None
         recovery = liveness.Recovery(self)
-        while self.now < world.setup.calm_from + serving.LONGEST_RECOVERY_SECONDS:
+        while self.now < world.setup.calm_from + Limit.HEALTHY.seconds:
             world.loop.run_until(self.now + 1.0)
             recovery.step()
             if truth.all_is_well(self):
@@ -75,9 +76,11 @@ class Witness(ToldByRegion, ToldByNodes):
         self.check(bounds.calls_are_bounded)
         self.check(bounds.notices_are_bounded)
         self.check(serving.i7_moves)
+        if serving.are_moves_checked(self):
+            world.result.applied.add(serving.ONE_MOVE_PER_FAULT)
         sampler.finish()
         if well_since is not None:
-            self.check(standing_by.next_failover_works)
+            standing_by.run_final_failover(self)
 
     def _replay_old_reports(self) -> None:
         """I5: reports of long ago change nothing."""

@@ -175,6 +175,9 @@ class Result:
     wrong_place: list[float] = field(default_factory=list)
     moves_per_fault: Counter[int] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
+    allowances_used: Counter[str] = field(default_factory=Counter)
+    applied: set[str] = field(default_factory=set)
+    """The conditional checks whose condition held in this run."""
     settle_seconds: float = 0.0
     recovery: list[float] = field(default_factory=list)
     simulated_seconds: float = 0.0
@@ -212,7 +215,8 @@ class World:
             self.region.move_seconds = (0.5, 1.5)
         self.region.has_url = setup.second_way
         self.region.newer = setup.newer
-        self.region.calm_seconds = setup.calm_seconds
+        if setup.calm_seconds is not None:
+            self.region.calm_seconds = setup.calm_seconds
         if setup.public_ways:
             self.region.ec2.told = PublicWays(self.clusters, setup.seed).landed
         self.ended = False
@@ -238,6 +242,7 @@ class World:
         result = self.result
         self.watch.run()
         result.violations = self.watch.violations
+        result.allowances_used = self.watch.allowances.used
         result.happened = self.weather.happened
         result.simulated_seconds, result.events = self.loop.now, self.loop.events
         result.event_lines, result.digest = self.event_log.lines, self.event_log.digest
