@@ -173,11 +173,13 @@ class Agent:
 
     def beat(self) -> None:
         """Reports if there is news or a report is due, then waits for more; for the main thread."""
-        due_in = self._reporter.pulse()
-        s = self._board.glance()
-        # Only what Pacemaker contradicts becomes news by time alone.
-        longest = _FOLLOW_UP_SECONDS if s.contradicted_since else _LONGEST_WAIT_SECONDS
-        self._board.wait(min(due_in, longest))
+        # The lock is held until the wait begins, so that no change can slip in unnoticed.
+        with self._board.changed:
+            due_in = self._reporter.pulse()
+            s = self._board.glance()
+            # Only what Pacemaker contradicts becomes news by time alone.
+            longest = _FOLLOW_UP_SECONDS if s.contradicted_since else _LONGEST_WAIT_SECONDS
+            self._board.changed.wait(max(0.0, min(due_in, longest)))
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""

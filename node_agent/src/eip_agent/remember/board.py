@@ -19,7 +19,8 @@ class Board:
     """What this node knows; every method may be called from any thread.
 
     `changed` is the lock and the bell: whoever holds it sees a board that stands still. It is
-    re-entrant, and nothing that may block on a network is done while it is held.
+    re-entrant, and nothing that may block on a network is done while it is held. To wait for
+    a change, hold it from the check to `changed.wait`; otherwise a notification can be lost.
 
     `system` provides the clock, threads and commands for every component that uses this board.
     """
@@ -96,9 +97,3 @@ class Board:
                 self._say(text, priority=LOG_WARNING, reason=error)
             seen = {name: each for name, each in self._sight.sightings.items() if name != resource}
             self.know(words=words, sightings=seen)
-
-    def wait(self, seconds: float) -> None:
-        """Waits for news, at most so long."""
-        with self.changed:
-            if seconds > 0:
-                self.changed.wait(seconds)
