@@ -56,8 +56,7 @@ class Board:
     def sight(self) -> Sight:
         """One consistent look at everything, as of now."""
         with self.changed:
-            return dataclasses.replace(
-                self._sight,
+            return self._sight.replace(
                 now=self.system.monotonic(),
                 publish_trouble=self.publish_trouble,
                 status_trouble=self.reading.trouble,
@@ -79,7 +78,7 @@ class Board:
     def know(self, **facts: Any) -> None:
         """Takes facts in and lets everybody who waits look again."""
         with self.changed:
-            self._sight = dataclasses.replace(self._sight, **facts)
+            self._sight = self._sight.replace(**facts)
             self.changed.notify_all()
 
     def set_word(self, resource: str, word: Word) -> None:

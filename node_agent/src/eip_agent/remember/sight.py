@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from eip_contract.answer import Answer
 from eip_contract.fields import NAME
@@ -182,6 +183,19 @@ class Sight:
     vote: str = ""
     casts: bool = False
     voted_at: float = NEVER
+
+    def replace(self, **changes: Any) -> Sight:
+        """Return a copy with some fields changed.
+
+        Every read and update of the agent's state makes such a copy, and `dataclasses.replace`
+        is several times slower for this many fields.
+        """
+        fields = {**vars(self), **changes}
+        if len(fields) != len(vars(self)):
+            raise TypeError(f"unknown fields: {sorted(changes.keys() - vars(self).keys())}")
+        copy = object.__new__(Sight)
+        object.__setattr__(copy, "__dict__", fields)
+        return copy
 
     def address(self, resource: str) -> AddressStatus | None:
         """What the control plane last said of a resource's address."""
