@@ -195,7 +195,7 @@ def _fencers(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
     verdicts = {node: fencers.fence(Case(frozenset({node}), True), node) for node in view.members}
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
     for level, verdict in ((failure, False), (warning, None)):
-        whys = sorted({why for able, why in verdicts.values() if able is verdict})
+        whys = sorted({why.message for able, why in verdicts.values() if why and able is verdict})
         if whys:
             yield level(_FENCE, "; ".join(whys), todo)
     if verdicts and all(able for able, _ in verdicts.values()):
