@@ -30,7 +30,7 @@ def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
         channel.sendall(b'{"op":"monitor"}\n')
         answer = json.loads(channel.recv(4096))
     reason = "OSError: [Errno 28] No space left on device"
-    assert answer == {"outcome": "error", "reason": reason}
+    assert answer == {"outcome": "error", "error_code": "internal_error", "reason": reason}
     assert said == [("A request could not be answered", reason)]
 
 
