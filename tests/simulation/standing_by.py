@@ -95,7 +95,7 @@ def run_final_failover(watch: Watch) -> None:
         return
     watch.world.result.applied.add(FINAL_FAILOVER)
     watch.world.tell(f"FAULT the next failover: {active.key} loses its power")
-    watch.disturb(active)
+    watch.world.watch.disturb(active)
     active.cut_power()
     limit, began = Limit.SERVICE_DURING_FAULTS.seconds, watch.now
     waited = cut_seconds = 0

@@ -108,6 +108,36 @@ def test_recovery_check_counts_the_allowance_of_an_outage_once(
     assert world.watch.allowances.used == used
 
 
+@pytest.mark.parametrize(
+    ("seconds", "fault", "violated", "used"),
+    [
+        (55, "", [], {}),
+        (65, "", ["lost_copy_runs_on"], {}),
+        (55, "aws_fault", [], {}),
+        (75, "aws_fault", [], {"aws_fault": 1}),
+        (85, "aws_fault", ["lost_copy_runs_on"], {}),
+        (85, "node_unreachable", [], {"node_unreachable": 1}),
+        (95, "node_unreachable", ["lost_copy_runs_on"], {}),
+    ],
+)
+def test_service_without_its_ip_must_stop_within_the_limit(
+    seconds: int, fault: str, violated: list[str], used: dict[str, int]
+) -> None:
+    """From 10 s to 30 s, an AWS fault suspends the clock, and an unreachable node restarts it."""
+    stage = Stage(1)
+    world, (standby,) = stage.world, stage.others
+    check = liveness.Lasting(world.watch)
+    for second in range(seconds):
+        if fault == "aws_fault" and second in (10, 30):
+            (world.weather.begin if second == 10 else world.weather.end)("ec2_error", 1.0)
+        standby.cuts_from_aws = int(fault == "node_unreachable" and 10 <= second < 30)
+        check.look(stage.cluster, "eip", [stage.active, standby])
+        world.loop.now += 1.0
+    check.look(stage.cluster, "eip", [stage.active])
+    assert list_violated_checks(stage) == violated
+    assert world.watch.allowances.used == used
+
+
 def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> None:
     setup = scene(1, 70.0, Fault("holder_dies", 40.0, 20.0, 0, 0, 0.9))
     summary = Summary()
