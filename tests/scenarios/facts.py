@@ -124,6 +124,7 @@ def address_from(
     order = section.section("order") if section.has("order") else None
     refusal = section.section("refused") if section.has("refused") else None
     instance = None if holder == "nobody" else instances.get(holder, holder)
+    found_on = instances.get(section.text("found_on", holder), instance)
     made = Address(
         resource=resource,
         allocation_id=f"eipalloc-{number:017x}",
@@ -133,7 +134,7 @@ def address_from(
         term=section.whole("term", 7),
         phase=Phase(section.text("phase", "settled")),
         association_id=f"eipassoc-{number:017x}" if instance else None,
-        interface_id=instance.replace("i-", "eni-") if instance else None,
+        interface_id=found_on.replace("i-", "eni-") if found_on else None,
         deadline_ms=NOW - section.ago_ms("deadline", "50 s ago"),
         changed_at_ms=NOW - section.ago_ms("granted", "60 s ago"),
         rule="R050",

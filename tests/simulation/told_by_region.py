@@ -11,7 +11,17 @@ from eip_arbiter.ports import Committed
 from eip_contract.report import NodeReport
 
 from lab.limits import Allowance, Limit
-from simulation import bounds, evidence, invariants, operators, routing, strangers, truth, ways
+from simulation import (
+    bounds,
+    evidence,
+    invariants,
+    operators,
+    routing,
+    stopped_target,
+    strangers,
+    truth,
+    ways,
+)
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
 from simulation.watch import NEVER, Grant, Heard, Watch
@@ -62,6 +72,7 @@ class ToldByRegion(Watch):
             self.old_grants[key] = Grant(self.now, after.holder, old, after)
             return
         self.check(invariants.i1_terms, before.cluster_id, old, after)
+        stopped_target.record_decision(self, old, after)
         if after.order and after.order != old.order:
             self.orders_taken[after.order.id] = self.now
             if not after.order.id.endswith("-back"):
@@ -183,6 +194,7 @@ class ToldByRegion(Watch):
         self.check(invariants.i3_landed_by_grant, landing)
         self.check(invariants.removed_by_record_only, landing)
         self.check(invariants.not_overtaken, landing)
+        self.check(stopped_target.no_move_from_serving_to_stopped, landing)
 
     def _grant(self, landing: Landing) -> Grant | None:
         return self.grants.get((landing.allocation_id, landing.term))

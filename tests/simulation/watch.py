@@ -24,6 +24,7 @@ from simulation.event_log import Field
 if TYPE_CHECKING:
     from simulation.faults import Fault
     from simulation.node import Node
+    from simulation.stopped_target import CallDecision
     from simulation.world import SimulatedCluster, World
 
 NEVER = -1e9
@@ -61,6 +62,9 @@ class Watch:
     lately: deque[NodeReport] = field(default_factory=lambda: deque(maxlen=60))
     grants: dict[tuple[str, int], Grant] = field(default_factory=dict)
     """By allocation and term: a tag may give an address another name meanwhile."""
+
+    call_decisions: dict[tuple[str, int], list[CallDecision]] = field(default_factory=dict)
+    """The commits that allowed an EC2 call, by allocation ID and term."""
 
     starts: dict[tuple[str, str], float] = field(default_factory=dict)
     not_running: dict[tuple[str, str], float] = field(default_factory=dict)

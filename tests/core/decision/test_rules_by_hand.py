@@ -77,7 +77,7 @@ class TestR020Order:
 
     def test_an_unfinished_move_is_resumed_unless_ec2_said_no(self) -> None:
         at = address(holder=N2, order=order(), phase=Phase.MOVING, changed_at_ms=NOW - 500)
-        assert isinstance(decided(snapshot(at=at)), Resume)
+        assert isinstance(decided(snapshot(standing_by(1), claiming(), at=at)), Resume)
         denied = decided(snapshot(at=replace(at, denied_term=at.term)))
         assert denied.sentence.startswith("order ops-1 ends: n2 is refused by EC2")
 

@@ -72,7 +72,7 @@ def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
 def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     aws: EmbeddedAws, watched: Watched, fault: str
 ) -> None:
-    """The check lifts the denial of n1 only if EC2 really refuses the active node and accepts n1."""
+    """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
     cluster, local = watched.cluster, watched.local
     claim = local.n1_dies(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403}, times=2)

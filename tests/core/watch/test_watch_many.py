@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 import pytest
-from builders import NOW, address, snapshot
+from builders import NOW, POLICY, address, snapshot
 from core.watch.watched import OnlyOne, Watched
 from eip_arbiter.aws import dynamodb_watch
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
@@ -46,7 +46,7 @@ def test_a_move_has_ec2s_tokens_for_itself_unless_it_is_stuck(
     lasts_ms: int, *, throttled: bool, holds_back: bool
 ) -> None:
     moving = address(phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, throttled=throttled)
-    assert _is_moving(snapshot(at=moving), NOW) is holds_back
+    assert _is_moving(snapshot(at=moving), POLICY, NOW) is holds_back
 
 
 class Ec2:

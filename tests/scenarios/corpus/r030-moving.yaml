@@ -65,3 +65,27 @@
     rule: R010
     kind: keep
     sentence: "paused for 300 s more; else, by R070: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+
+- name: the-target-stopped-before-the-move-finished
+  says: >-
+    EC2 failed to move the IP from n1 to n2, and n2 has stopped the service since. n1 does not
+    report and may be serving again, so the move waits.
+  nodes:
+    n1: {heard: 40 s ago}
+    n2: {heard: 1 s ago, resources: {eip: stopped for 5 s}}
+  addresses:
+    eip: {holder: n2, found_on: n1, term: 8, phase: moving, granted: 30 s ago, deadline: 1 s ago}
+  expect:
+    rule: R031
+    kind: keep
+    calm: true
+    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+
+- name: both-nodes-stopped-before-the-move-finished
+  says: n1 has just reported that it does not run the service either, so the move does no harm.
+  like: the-target-stopped-before-the-move-finished
+  but: {nodes.n1.heard: 0 s ago}
+  expect:
+    rule: R031
+    kind: resume
+    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"

@@ -10,7 +10,7 @@ from eip_contract.report import NodeReport, ResourceState
 from eip_contract.state_item import SETTLED, AddressStatus
 from eip_contract.vote import LEASE_MS, Ballot
 
-from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it
+from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it, resource_state
 from eip_agent.remember.sight import NEVER, OPEN, Sight
 from eip_agent.settings import Settings
 
@@ -78,25 +78,32 @@ def cadence_seconds(
         return settings.claim_seconds
     if _needs_answer(s) or (pending and pending_seconds < PRESSING_SECONDS):
         return settings.alert_seconds
-    addresses = s.status.addresses.values() if s.status else ()
-    mine = [address for address in addresses if address.holder == s.instance_id]
-    # A move that was not finished is resumed by the next report.
-    challenged = any(each.is_contested or each.phase != SETTLED for each in mine)
     # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
     unseen = s.pacemaker_trouble or s.links_unread
     troubled = s.pacemaker.state in ("unknown", "pending") or unseen
-    alert = suspects or challenged or troubled or any(_is_missed(s, name) for name in s.owed)
+    is_missed = any(_is_missed(s, name) for name in s.owed)
+    alert = suspects or _is_challenged(s) or troubled or is_missed
     return settings.alert_seconds if alert else settings.calm_seconds
 
 
 def is_urgent(s: Sight, report: NodeReport) -> bool:
     """Whether an address may come, go or stay by this very report."""
+    is_release = report.cause == "release"
+    return report.raises_alarm or is_release or _is_challenged(s) or _needs_answer(s)
+
+
+def _is_challenged(s: Sight) -> bool:
+    """Return True if an address of this node is contested, or its move needs a report to resume.
+
+    A move to a node that does not run the resource can wait indefinitely, so it is not urgent.
+    """
     addresses = s.status.addresses.values() if s.status else ()
-    contested = any(
-        each.holder == s.instance_id and (each.is_contested or each.phase != SETTLED)
+    return any(
+        each.is_contested
+        or (each.phase != SETTLED and resource_state(s, each.resource) != "stopped")
         for each in addresses
+        if each.holder == s.instance_id
     )
-    return report.raises_alarm or report.cause == "release" or contested or _needs_answer(s)
 
 
 def ballot(s: Sight) -> Ballot | None:

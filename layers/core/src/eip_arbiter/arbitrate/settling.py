@@ -13,11 +13,12 @@ from eip_arbiter.arbitrate.announcing import Announcer
 from eip_arbiter.arbitrate.moving import Mover
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.decision import transition
+from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import Committed, FailureKind, MoveFailedError, Store, Telemetry
+from eip_arbiter.ports import Association, Committed, FailureKind, MoveFailedError, Store, Telemetry
 
 COMMITS_TRIED = 2
 
@@ -50,6 +51,9 @@ class Settler:
         `look`: as in `Mover.place`. `again`: if it was overtaken, what it did at EC2 is put right.
         """
         address = snapshot.addresses[resource]
+        if self._must_wait(snapshot, address):
+            # A repair repeats an earlier grant without asking the rules. R031 takes over from here.
+            return self._tried(snapshot, address, (), soon=True) or snapshot
         facts = narrating.fields(snapshot, address)
         started_ms = self.clock()
         try:
@@ -157,10 +161,13 @@ class Settler:
             if found and found.interface_id == node.interface_id:
                 return now
             under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
+            next_step = "whoever moves it calls again" if under_way else "it is put back"
+            displaced = _displaced(address, found)
+            if not under_way and self._must_wait(now, displaced):
+                address, next_step = displaced, "it stays there until the service starts again"
             why = (
                 f"{narrating.where(now, address)} under term {address.term}, but a call of term "
-                f"{overtaken.term} ended late and took it away; "
-                + ("whoever moves it calls again" if under_way else "it is put back")
+                f"{overtaken.term} ended late and took it away; {next_step}"
             )
             again = self._commit_again(now, address, why)
             if again and under_way:
@@ -176,6 +183,9 @@ class Settler:
         why = f"{address.public_ip} goes back to {holder.name}: {reason}"
         again = self._commit_again(snapshot, address, why)
         return self.settle(again, resource, reason, again=False) if again else snapshot
+
+    def _must_wait(self, snapshot: Snapshot, address: Address) -> bool:
+        return Case(snapshot, address, self.policy, self.clock()).move_waits_for is not None
 
     def _is_to_call_again(self, mine: Address, now: Address) -> bool:
         """Whether this very move is still under way, and somebody's late call may be in its way.
@@ -199,6 +209,14 @@ class Settler:
             return None
         self.telemetry.decided("R031", why, **narrating.fields(snapshot, moving))
         return outcome.snapshot
+
+
+def _displaced(address: Address, found: Association | None) -> Address:
+    """Return the address as an unfinished move from the place where EC2 has it now."""
+    association_id, interface_id = (found.association_id, found.interface_id) if found else ("", "")
+    return replace(
+        address, phase=Phase.MOVING, association_id=association_id, interface_id=interface_id
+    )
 
 
 def _move(address: Address) -> tuple[int, Phase, int]:

@@ -11,7 +11,13 @@ from functools import cached_property
 
 from eip_arbiter.decision import claims, wrong_moves
 from eip_arbiter.decision.outcome import ReportSeen, reports_of
-from eip_arbiter.decision.policy import MOST_DOUBLINGS, PROMISE_SLACK_MS, REAL_QUORUM, Policy
+from eip_arbiter.decision.policy import (
+    BY_HAND,
+    MOST_DOUBLINGS,
+    PROMISE_SLACK_MS,
+    REAL_QUORUM,
+    Policy,
+)
 from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
 from eip_arbiter.decision.words import ago
 
@@ -307,6 +313,51 @@ class Case:
     def is_moving(self) -> bool:
         """Whether a move is under way."""
         return self.address.phase is Phase.MOVING
+
+    @cached_property
+    def possible_locations(self) -> tuple[Node, ...]:
+        """Return the nodes, other than the holder, that may have the address in EC2.
+
+        That is the node where EC2 last had it, and any node whose instance metadata shows it. While
+        another resource agent also moves the address, it can be on any node.
+        """
+        address, interfaces = self.address, self.address.places_beside(())
+        is_anywhere = self.holder is not None and claims.is_followed(self.holder, address.resource)
+        return tuple(
+            node
+            for node in self.snapshot.own.values()
+            if node is not self.holder
+            and (
+                is_anywhere
+                or node.interface_id in interfaces
+                or (node.report and address.public_ip in (node.report.public_ips or ()))
+            )
+        )
+
+    @cached_property
+    def move_waits_for(self) -> Node | None:
+        """Return the node that an unfinished move must not take the address from, if any.
+
+        A grant can outlive its reason: while EC2 fails, Pacemaker may move the service back. So the
+        move waits while its target reports "stopped" and the node with the address may be serving.
+        That node is known to be idle only if EC2 shows it as off, or if it has reported "stopped"
+        since the target did and that report is still fresh.
+
+        The move does not wait for every stopped target, because the target may start the service
+        and be unable to report that. A manual move never waits, because it does not follow reports.
+        """
+        resource = self.address.resource
+        if not self.is_moving or self.holder is None or self.address.rule == BY_HAND:
+            return None
+        target_stopped_ms = claims.stopped_report_at_ms(self.holder, resource)
+        if target_stopped_ms is None:
+            return None
+        for node in self.possible_locations:
+            stopped_ms = claims.stopped_report_at_ms(node, resource) or 0
+            is_idle = stopped_ms >= target_stopped_ms and self.is_fresh(node)
+            if not is_idle and not claims.instance_goes(node):
+                return node
+        return None
 
     @property
     def rested_on(self) -> tuple[ReportSeen, ...]:

@@ -12,6 +12,7 @@ from eip_arbiter.decision.snapshot import GOING_INSTANCE, Address, Node, Phase, 
 from eip_arbiter.decision.words import quoted
 
 CLAIMING = ("started", "starting")
+NOT_RUNNING = ("stopped", "failed")
 RUNNING_PACEMAKER = ("online", "standby", "maintenance", "pending")
 """`pending` is a node that joins: after a heal the holder's Pacemaker says so for seconds while its
 resource runs on, so it is no sign that the holder gave up."""
@@ -74,6 +75,12 @@ def gave_up(node: Node, resource: str) -> str | None:
     if report.pacemaker_state == "offline":
         return NOT_ONLINE["offline"]
     return {"stopped": "does not run it", "failed": "failed it"}.get(state_on(node, resource))
+
+
+def stopped_report_at_ms(node: Node, resource: str) -> int | None:
+    """Return when the node sent its last report, if it shows the resource as stopped or failed."""
+    is_stopped = state_on(node, resource) in NOT_RUNNING
+    return node.report.said_at_ms if node.report and is_stopped else None
 
 
 def has_left(node: Node | None) -> bool:

@@ -105,13 +105,19 @@ def r030_moving(case: Case) -> Decision | None:
 
 
 def r031_resume(case: Case) -> Decision | None:
-    """A move is under way, its deadline has passed, and it still goes to the right node."""
+    """A move is past its deadline. It resumes, or waits if it could take the IP from a service."""
     if not _goes_on(case) or claims.has_left(case.holder):
         return None
-    name, term = case.name(case.address.holder), case.address.term
-    return Resume(
-        "R031", f"the move of {_it(case)} to {name} (term {term}) was not finished; it is resumed"
-    )
+    move = f"the move of {_it(case)} to {_holder(case)} (term {case.address.term})"
+    if node := case.move_waits_for:
+        reason = f"{_holder(case)} does not run the service, and {node.name} may be running it"
+        return Keep("R031", f"{move} is waiting: {reason}", calm=not case.claimants)
+    # A newer report could make the move wait, so the commit is conditional on the reports read.
+    nodes = [case.holder] if case.holder else []
+    if case.holder and case.state_on(case.holder) in claims.NOT_RUNNING:
+        nodes += case.possible_locations
+    read_set = reports_of(case.snapshot, [node.instance_id for node in nodes])
+    return Resume("R031", f"{move} was not finished; it is resumed", read_set)
 
 
 def _goes_on(case: Case) -> bool:

@@ -114,8 +114,8 @@ def _obstacle(case: Case, word: Ec2Word) -> str | None:
     address, nodes = case.address, [n for n in case.snapshot.own.values() if case.is_fresh(n)]
     if word.untagged:
         return f"{address.public_ip} has lost its tag eip-arbiter:cluster, or was released"
-    if case.is_moving and case.now_ms - address.changed_at_ms >= case.policy.move_ms:
-        return f"EC2 has not confirmed the move to {case.name(address.holder)}"
+    if unfinished := _describe_unfinished_move(case):
+        return unfinished
     if not standbys(case):
         return "the cluster has no other node"
     if case.holder is None:
@@ -126,6 +126,18 @@ def _obstacle(case: Case, word: Ec2Word) -> str | None:
         if len(twins := sorted(n.instance_id for n in nodes if n.name == node.name)) > 1:
             return f"{listed(twins)} both report as {node.name}"
     return None
+
+
+def _describe_unfinished_move(case: Case) -> str | None:
+    """Return why a move is waiting or overdue, or None if there is no such move."""
+    address, target = case.address, case.name(case.address.holder)
+    if node := case.move_waits_for:
+        return (
+            f"the move to {target} is waiting, because {target} does not run {address.resource} "
+            f"and {node.name} may be running it"
+        )
+    is_overdue = case.is_moving and case.now_ms - address.changed_at_ms >= case.policy.move_ms
+    return f"EC2 has not confirmed the move to {target}" if is_overdue else None
 
 
 def _next_nodes(case: Case, able: Mapping[str, Node]) -> dict[str, str]:

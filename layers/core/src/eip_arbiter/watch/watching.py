@@ -12,6 +12,7 @@ from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.announcing import HEARTBEAT, Announcement
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Phase, Snapshot
 from eip_arbiter.decision.words import lasting
 from eip_arbiter.fleet.clusters import NO_STATE, Cluster, FleetReader, Judge, Read
@@ -144,7 +145,7 @@ class _Run:
         snapshot, waits = as_tagged(snapshot, self.tags, surveyed.of(snapshot), arbiter.registry)
         places = surveyed.of(snapshot).places
         snapshot = put_in_place(arbiter, arbiter.on_snapshot(snapshot), places)
-        if _is_moving(snapshot, arbiter.clock()):
+        if _is_moving(snapshot, arbiter.policy, arbiter.clock()):
             self.rehearsals.left = 0
         rehearsals, words = self.rehearsals if is_its_turn else Rehearsals(preflight, left=0), {}
         for resource, address in snapshot.addresses.items():
@@ -195,10 +196,11 @@ def _in_turn(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
     return [*ordered[begin:], *ordered[:begin]]
 
 
-def _is_moving(snapshot: Snapshot, now_ms: int) -> bool:
+def _is_moving(snapshot: Snapshot, policy: Policy, now_ms: int) -> bool:
     """Whether a move of the cluster may need EC2's tokens now."""
     return any(
         address.phase is Phase.MOVING
         and (address.throttled or now_ms - address.changed_at_ms < STUCK_MS)
+        and not Case(snapshot, address, policy, now_ms).move_waits_for
         for address in snapshot.addresses.values()
     )

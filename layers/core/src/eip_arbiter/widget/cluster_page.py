@@ -99,6 +99,7 @@ def _address(
     fit = [node for node in standbys(case) if node.instance_id not in served.outlook.reasons]
     presses = [buttons.switch(case, n, called[n.instance_id], cluster.sentence) for n in fit]
     place = "is being moved to" if case.is_moving else "is on"
+    place = "is waiting to be moved to" if case.move_waits_for else place
     seen, text = _outside(case, outside.get(address.public_ip))
     return _box(
         f"{address.public_ip} {place} {called.get(address.holder or '', 'no node')}",
