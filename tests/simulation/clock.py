@@ -168,6 +168,8 @@ def _wait(waiters: list[_Waiter], timeout: float | None) -> None:
     loop.pause()
     if timer is not None:
         timer.cancel()
+    if waiter in waiters:  # It timed out; an event that is never set would otherwise keep it.
+        waiters.remove(waiter)
 
 
 class Condition:
