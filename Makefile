@@ -10,14 +10,12 @@ SEED ?= 1
 INPUTS ?= 2000
 DRAWS ?= 100
 MINUTES ?= 60
-SOURCES := layers/contract/src layers/core/src functions node_agent/src node_agent/packaging cli examples lab tests bench spec acceptance release
+SOURCES := layers/contract/src layers/core/src layers/vendor functions node_agent/src node_agent/packaging cli examples lab tests bench spec acceptance release
 # Without compiled files, each of the many processes would compile the product again.
 PYTEST := env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --dist loadfile --no-loadscope-reorder
 # Tests that ARGS names, by path or with -k, run whether they are quick or not.
 NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)))
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
-# `sam build` calls `python3 -m pip`, and Debian's own Python has no pip.
-WITH_PIP := PATH="$(CURDIR)/.venv-sam/bin:$$PATH"
 export SAM_CLI_TELEMETRY := 0
 
 .PHONY: help demo lab lab-faults lab-vote troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
@@ -93,7 +91,7 @@ spec: | $(VENV)/bin/python ## Check the formal specification, or a history: ARGS
 lint: $(VENV)/.dev ## Check style, types, imports and the template
 	$(VENV)/bin/ruff format --check $(SOURCES)
 	$(VENV)/bin/ruff check $(SOURCES)
-	$(VENV)/bin/mypy layers/contract/src layers/core/src node_agent/src cli/src lab tests bench spec acceptance release
+	$(VENV)/bin/mypy layers/contract/src layers/core/src layers/vendor node_agent/src cli/src lab tests bench spec acceptance release
 	MYPYPATH=node_agent/packaging $(VENV)/bin/mypy node_agent/packaging/*.py
 	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
 	$(VENV)/bin/mypy functions/arbitrate/handler.py
@@ -113,7 +111,7 @@ check: test lint build test-all ## Run everything that CI runs, the quick tests 
 
 build: .venv-sam/.ok ## Validate and build the stack with sam, without Docker
 	.venv-sam/bin/sam validate --lint --region eu-central-1
-	$(WITH_PIP) .venv-sam/bin/sam build
+	.venv-sam/bin/sam build
 
 deploy: build ## Deploy the stack to your AWS account: ARGS=--guided the first time
 	@.venv-sam/bin/python -m release.deploy deploy $(ARGS)
@@ -122,10 +120,10 @@ remove: .venv-sam/.ok ## Remove the stack from your AWS account; it says what it
 	@.venv-sam/bin/python -m release.deploy remove $(ARGS)
 
 acceptance: $(VENV)/.lab ## Test it in your AWS account; without ARGS="--yes --account ..." it only says what it would do
-	@$(WITH_PIP) $(PY) -m acceptance $(ARGS)
+	@$(PY) -m acceptance $(ARGS)
 
 release: $(VENV)/.dev .venv-sam/.ok ## Build all files of a version from the last commit into dist/release/: SIGN=KEY
-	@$(WITH_PIP) $(PY) -m release dist/release $(if $(SIGN),--sign $(SIGN)) $(ARGS)
+	@$(PY) -m release dist/release $(if $(SIGN),--sign $(SIGN)) $(ARGS)
 
 agent-packages: ## Build the agent's .deb, .rpm, single file and SBOM into dist/: SIGN=KEY, MAINTAINER="Name <address>"
 	@$(PYTHON) node_agent/packaging/build.py dist $(if $(SIGN),--sign $(SIGN)) $(ARGS)
