@@ -13,6 +13,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from acceptance.packaging import verify_bucket_ownership
 from acceptance.run import LOOSE_TAG, ROLE_POLICY, Account
 from acceptance.stacks import STACK_TAG, Stacks
 from acceptance.waiting import AcceptanceError, Pace, reason
@@ -188,12 +189,8 @@ class CleanUp:
 
     def _bucket(self) -> Iterator[Left]:
         s3 = self._account.client("s3")
-        try:
-            s3.head_bucket(Bucket=self._names.bucket)
-        except ClientError as error:
-            if error.response["ResponseMetadata"]["HTTPStatusCode"] == 404:  # noqa: PLR2004
-                return
-            raise
+        if not verify_bucket_ownership(s3, self._names):
+            return
 
         def delete() -> None:
             pages = s3.get_paginator("list_objects_v2").paginate(Bucket=self._names.bucket)

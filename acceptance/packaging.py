@@ -15,7 +15,7 @@ from typing import Any, Protocol
 from botocore.exceptions import ClientError
 
 from acceptance.run import CLUSTER, INSTANCE_TYPE, OVERLAY_ADDRESS, Names
-from acceptance.stacks import MAX_BODY
+from acceptance.stacks import MAX_BODY, STACK_TAG
 from acceptance.waiting import AcceptanceError
 
 ROOT = Path(__file__).parents[1]
@@ -93,14 +93,44 @@ class Tools:
             raise AcceptanceError(f"{shown} failed: {(done.stderr or done.stdout)[-800:]}")
 
 
-def make_bucket(s3: Any, names: Names) -> None:
-    """The run's own bucket, which nobody else can read."""
-    where: dict[str, Any] = {"CreateBucketConfiguration": {"LocationConstraint": names.region}}
+def verify_bucket_ownership(s3: Any, names: Names) -> bool:
+    """Return True if a run of this name created the bucket, and False if it does not exist.
+
+    Raises:
+        AcceptanceError: The bucket belongs to another account or lacks the run's tag.
+    """
     try:
-        s3.create_bucket(Bucket=names.bucket, **({} if names.region == "us-east-1" else where))
+        found = s3.get_bucket_tagging(Bucket=names.bucket, ExpectedBucketOwner=names.account)
     except ClientError as error:
+        code = error.response["Error"]["Code"]
+        if code == "NoSuchBucket":
+            return False
+        if code not in {"NoSuchTagSet", "AccessDenied"}:
+            raise
+        found = {"TagSet": []}
+    if {"Key": STACK_TAG, "Value": names.run} not in found["TagSet"]:
+        raise AcceptanceError(
+            f"The bucket {names.bucket} was left unchanged, because it does not have the tag of "
+            "this run or access to it is denied. Use another --name."
+        )
+    return True
+
+
+def make_bucket(s3: Any, names: Names) -> None:
+    """Create the run's private bucket, unless an earlier attempt of the run created it."""
+    if verify_bucket_ownership(s3, names):
+        return
+    # Tagging in the same call means that an interrupted run cannot leave an untagged bucket.
+    configuration: dict[str, Any] = {"Tags": [{"Key": STACK_TAG, "Value": names.run}]}
+    if names.region != "us-east-1":
+        configuration["LocationConstraint"] = names.region
+    try:
+        s3.create_bucket(Bucket=names.bucket, CreateBucketConfiguration=configuration)
+    except ClientError as error:
+        # The SDK repeats a call whose response was lost.
         if error.response["Error"]["Code"] != "BucketAlreadyOwnedByYou":
             raise
+        verify_bucket_ownership(s3, names)
 
 
 def template_of(s3: Any, bucket: str, file: Path) -> Mapping[str, str]:

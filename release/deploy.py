@@ -304,7 +304,7 @@ def _delete_table(target: Target, table: str) -> None:
 
 def _what_is_left(target: Target, table: str, stack: Stack) -> str:
     lines = ["Left: sam's stack aws-sam-cli-managed-default with its bucket, if sam made one."]
-    bucket = f"eip-arbiter-{stack['StackId'].split(':')[4]}-{target.region}"
+    bucket = f"eip-arbiter-installer-{stack['StackId'].split(':')[4]}-{target.region}"
     lines.append(f"Left: the bucket {bucket}, if `eip-arbiter join` made it. Its files expire.")
     if table:
         unprotect = f"dynamodb update-table --table-name {table} --no-deletion-protection-enabled"

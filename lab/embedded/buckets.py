@@ -6,6 +6,8 @@ import dataclasses
 import time
 from datetime import datetime
 from urllib.parse import parse_qsl, urlsplit
+from xml.etree import ElementTree as ET
+from xml.sax.saxutils import escape
 
 from lab.embedded.fidelity import corrects
 from lab.embedded.wire import Reply, Request, WireError
@@ -20,6 +22,7 @@ class Bucket:
     owner: str
     lifecycle: bytes = b""
     objects: dict[str, bytes] = dataclasses.field(default_factory=dict)
+    tags: dict[str, str] = dataclasses.field(default_factory=dict)
 
 
 class FakeS3:
@@ -46,9 +49,9 @@ class FakeS3:
             raise WireError("NoSuchBucket", "The specified bucket does not exist", 404)
         if request.headers.get("x-amz-expected-bucket-owner", bucket.owner) != bucket.owner:
             raise WireError("AccessDenied", "Access Denied", 403)
-        if request.operation == "PutBucketLifecycleConfiguration":
-            bucket.lifecycle = request.body
-        elif request.operation == "PutObject":
+        if not key:
+            return Reply(200, {}, _answer_configuration_call(bucket, request))
+        if request.operation == "PutObject":
             bucket.objects[key] = request.body
         elif request.operation != "GetObject":
             raise WireError("NotImplemented", f"s3:{request.operation} is not supported", 501)
@@ -59,12 +62,21 @@ class FakeS3:
         return Reply(200, {}, bucket.objects[key] if request.operation == "GetObject" else b"")
 
     def _create(self, name: str, request: Request) -> Reply:
-        if f">{request.region}</LocationConstraint>".encode() not in request.body:
+        configuration = ET.fromstring(request.body or b"<none/>")  # noqa: S314 - from our own tests
+        is_default_region = request.region == "us-east-1"
+        expected_location = None if is_default_region else request.region
+        if configuration.findtext("{*}LocationConstraint") != expected_location:
             raise WireError("IllegalLocationConstraintException", "It is not this region.")
         if there := self.buckets.get(name):
             is_own = there.owner == self._account_id
+            if is_own and is_default_region:
+                return Reply(200, {}, b"")  # S3 reports success there, and resets the bucket's ACL.
             raise WireError("BucketAlreadyOwnedByYou" if is_own else "BucketAlreadyExists", "", 409)
-        self.buckets[name] = Bucket(self._account_id)
+        tags = {
+            tag.findtext("{*}Key", ""): tag.findtext("{*}Value", "")
+            for tag in configuration.iterfind("{*}Tags/{*}Tag")
+        }
+        self.buckets[name] = Bucket(self._account_id, tags=tags)
         return Reply(200, {}, b"")
 
     def _has_ended(self, link: dict[str, str]) -> bool:
@@ -72,3 +84,23 @@ class FakeS3:
             return False
         age = time.time() - datetime.fromisoformat(link["X-Amz-Date"]).timestamp()
         return age + self.ahead_seconds > min(int(link["X-Amz-Expires"]), _LONGEST_LINK_SECONDS)
+
+
+def _answer_configuration_call(bucket: Bucket, request: Request) -> bytes:
+    """Read or write a bucket's configuration, and return the response body."""
+    if request.operation == "PutBucketLifecycleConfiguration":
+        bucket.lifecycle = request.body  # As on S3, this replaces all existing rules.
+        return b""
+    if request.operation == "GetBucketLifecycleConfiguration":
+        if not bucket.lifecycle:
+            raise WireError("NoSuchLifecycleConfiguration", "The bucket has no lifecycle", 404)
+        return bucket.lifecycle
+    if request.operation == "GetBucketTagging":
+        if not bucket.tags:
+            raise WireError("NoSuchTagSet", "The TagSet does not exist", 404)
+        tags = "".join(
+            f"<Tag><Key>{escape(key)}</Key><Value>{escape(value)}</Value></Tag>"
+            for key, value in bucket.tags.items()
+        )
+        return f"<Tagging><TagSet>{tags}</TagSet></Tagging>".encode()
+    raise WireError("NotImplemented", f"s3:{request.operation} is not supported", 501)

@@ -29,6 +29,8 @@ _LAMBDA_ROUTES = (
 )  # fmt: skip
 _S3_ROUTES = {
     "PUT Bucket?": "CreateBucket",
+    "GET Bucket?tagging": "GetBucketTagging",
+    "GET Bucket?lifecycle": "GetBucketLifecycleConfiguration",
     "PUT Bucket?lifecycle": "PutBucketLifecycleConfiguration",
     "PUT Object": "PutObject",
     "GET Object": "GetObject",

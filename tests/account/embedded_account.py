@@ -68,6 +68,9 @@ class EmbeddedAccount:
         self.stacks: dict[str, tuple[Stack, list[dict[str, str]]]] = {}
         self._parameters: dict[str, dict[str, str]] = {}
         self.buckets: dict[str, dict[str, bytes]] = {}
+        self.bucket_tags: dict[str, list[dict[str, str]]] = {}
+        self.bucket_owners: dict[str, str] = {}
+        """The owners of the buckets that belong to other accounts and allow everyone access."""
         self.world: StackWorld | None = None
         self.cluster: SimulatedCluster | None = None
         self.commands: SimulatedCommands | None = None
@@ -141,13 +144,29 @@ class EmbeddedAccount:
     def _s3(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         bucket = asked["Bucket"]
         if operation == "CreateBucket":
-            if bucket in self.buckets:
-                raise RefusedError("BucketAlreadyOwnedByYou", "It is yours", 409)
-            self.buckets[bucket] = {}
-            return {}
+            return self._create_bucket(bucket, asked)
         if bucket not in self.buckets:
-            raise RefusedError("404", "Not Found", 404)
+            raise RefusedError("NoSuchBucket", "The specified bucket does not exist", 404)
+        owner = self.bucket_owners.get(bucket, self.names.account)
+        if asked.get("ExpectedBucketOwner", owner) != owner:
+            raise RefusedError("AccessDenied", "Access Denied", 403)
+        return self._use_bucket(bucket, operation, asked)
+
+    def _create_bucket(self, bucket: str, asked: dict[str, Any]) -> dict[str, Any]:
+        if bucket in self.bucket_owners:
+            raise RefusedError("BucketAlreadyExists", "The name is not available", 409)
+        if bucket in self.buckets:
+            raise RefusedError("BucketAlreadyOwnedByYou", "It is yours", 409)
+        self.buckets[bucket] = {}
+        self.bucket_tags[bucket] = asked.get("CreateBucketConfiguration", {}).get("Tags", [])
+        return {}
+
+    def _use_bucket(self, bucket: str, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         match operation:
+            case "GetBucketTagging":
+                if not self.bucket_tags.get(bucket):
+                    raise RefusedError("NoSuchTagSet", "The TagSet does not exist", 404)
+                return {"TagSet": self.bucket_tags[bucket]}
             case "PutObject":
                 self.buckets[bucket][asked["Key"]] = asked["Body"]
             case "ListObjectsV2":
@@ -159,7 +178,7 @@ class EmbeddedAccount:
                     raise RefusedError("BucketNotEmpty", "The bucket is not empty", 409)
                 del self.buckets[bucket]
             case _:
-                assert operation == "HeadBucket"
+                raise NotImplementedError(operation)
         return {}
 
     def _cloudformation(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:

@@ -283,6 +283,22 @@ def test_a_new_run_does_not_begin_beside_an_older_one(
     assert said == [f"there already: the bucket {account.names.bucket}"]
 
 
+@pytest.mark.parametrize("owner", ["this account", "another account"])
+def test_bucket_that_the_run_did_not_create_is_neither_used_nor_deleted(
+    account: EmbeddedAccount, owner: str
+) -> None:
+    name = account.names.bucket
+    account.buckets[name] = {"terraform.tfstate": b"state"}
+    if owner == "another account":
+        account.bucket_owners[name] = "999999999999"
+        account.bucket_tags[name] = [{"Key": STACK_TAG, "Value": account.names.run}]
+    problems = CleanUp(account.account(), PACE, lambda _: None).remove()
+    assert account.buckets == {name: {"terraform.tfstate": b"state"}}
+    assert len(problems) == 1
+    with pytest.raises(AcceptanceError):
+        make_bucket(account.client("s3"), account.names)
+
+
 def forget_tag(account: EmbeddedAccount) -> None:
     stack, _ = account.stacks[account.names.control]
     account.stacks[account.names.control] = stack, []

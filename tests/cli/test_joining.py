@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 import itertools
+import re
 import subprocess
 import threading
 from collections.abc import Callable
@@ -31,7 +33,7 @@ LOADER = functools.cache(create_loader)
 """Each run would read AWS's models again."""
 BY_GATEWAY = {"DestinationCidrBlock": "0.0.0.0/0", "GatewayId": "igw-1"}
 VIP = "10.99.0.10"
-BUCKET = "eip-arbiter-123456789012-eu-central-1"
+BUCKET = "eip-arbiter-installer-123456789012-eu-central-1"
 WRITES = ("Create", "Delete", "Modify", "Attach", "Detach", "Associate", "Disassociate", "Replace")
 
 
@@ -166,6 +168,24 @@ def test_without_a_yes_it_only_shows(run: Run, web: Cluster) -> None:
     assert (writes(web.aws, since), web.aws.s3.buckets) == ([], {})
 
 
+def read_lifecycle_rules(aws: EmbeddedAws) -> list[dict[str, Any]]:
+    return list(aws.client("s3", "lab").get_bucket_lifecycle_configuration(Bucket=BUCKET)["Rules"])
+
+
+def list_expiring_keys(aws: EmbeddedAws) -> set[str]:
+    """Return the keys that S3 deletes after one day."""
+    prefixes = tuple(
+        rule["Filter"]["Prefix"]
+        for rule in read_lifecycle_rules(aws)
+        if rule["Status"] == "Enabled" and rule["Expiration"] == {"Days": 1}
+    )
+    return {key for key in aws.s3.buckets[BUCKET].objects if key.startswith(prefixes)}
+
+
+def assert_installers_expire(aws: EmbeddedAws) -> None:
+    assert list_expiring_keys(aws) == set(aws.s3.buckets[BUCKET].objects) != set()
+
+
 class Killed(BaseException):
     """The process ends here."""
 
@@ -202,9 +222,12 @@ def test_killed_after_each_change_it_is_simply_run_again(run: Run, both: Cluster
     for number in itertools.count(1):
         if not killed_after(number, lambda: run(*whole(both))):
             break
+        if BUCKET in aws.s3.buckets and aws.s3.buckets[BUCKET].objects:
+            assert_installers_expire(aws)
         assert len(run(*whole(both)).answer["installed"]) == 2
         assert facts(both) == joined(both)
-        assert b"<Days>1</Days>" in aws.s3.buckets.pop(BUCKET).lifecycle
+        assert_installers_expire(aws)
+        del aws.s3.buckets[BUCKET]
         assert run("leave", both.id, "--yes").status == Exit.OK
         ec2(both).modify_network_interface_attribute(**checks, SourceDestCheck={"Value": True})
     assert number == 14, "policy, 4 + 2 tags, source/destination check, 3 of S3, 2 commands"
@@ -394,6 +417,72 @@ def test_a_strangers_bucket_gets_nothing(run: Run, web: Cluster, tmp_path: Path)
     saved = run(*whole(web, "--save", str(tmp_path / "agent.sh"))).answer
     assert "sudo sh agent.sh" in saved["sentence"]
     assert web.id in (tmp_path / "agent.sh").read_text()
+
+
+USER_LIFECYCLE = (
+    b"<LifecycleConfiguration><Rule><ID>logs</ID><Status>Enabled</Status>"
+    b"<Filter><Prefix>logs/</Prefix></Filter><Expiration><Days>90</Days></Expiration>"
+    b"</Rule></LifecycleConfiguration>"
+)
+
+
+@pytest.mark.parametrize(
+    "contents",
+    [
+        {},
+        {"objects": {"terraform.tfstate": b"state"}},
+        {"lifecycle": USER_LIFECYCLE, "tags": {"team": "web"}},
+    ],
+    ids=["empty", "objects", "rules-and-tags"],
+)
+def test_join_changes_nothing_if_it_did_not_create_the_bucket(
+    run: Run, web: Cluster, tmp_path: Path, contents: dict[str, Any]
+) -> None:
+    web.aws.s3.buckets[BUCKET] = Bucket(web.aws.account_id, **contents)
+    before, since = copy.deepcopy(web.aws.s3.buckets), web.aws.journal.now()
+    ran = run(*whole(web))
+    assert web.aws.s3.buckets == before
+    assert (ran.status, writes(web.aws, since)) == (Exit.REFUSED, [])
+    assert run(*whole(web, "--save", str(tmp_path / "agent.sh"))).status == Exit.OK
+    assert web.aws.s3.buckets == before
+
+
+def test_join_leaves_a_bucket_alone_that_appears_after_the_plan(
+    run: Run, web: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def create_bucket(*_: Any, **__: Any) -> None:
+        web.aws.s3.buckets[BUCKET] = Bucket(web.aws.account_id)
+
+    monkeypatch.setattr("eip_arbiter_cli.options.Context.confirm", create_bucket)
+    ran = run(*whole(web))
+    assert web.aws.s3.buckets == {BUCKET: Bucket(web.aws.account_id)}
+    assert ran.status == Exit.REFUSED
+
+
+def test_join_keeps_rules_and_objects_that_a_user_added_to_its_bucket(
+    run: Run, web: Cluster
+) -> None:
+    run(*whole(web))
+    bucket = web.aws.s3.buckets[BUCKET]
+    installers = set(bucket.objects)
+    bucket.lifecycle, bucket.objects["notes.txt"] = USER_LIFECYCLE, b"keep"
+    for _ in range(2):
+        assert run(*whole(web)).status == Exit.OK
+        assert list_expiring_keys(web.aws) == installers
+        first, _ours = read_lifecycle_rules(web.aws)
+        assert first["ID"] == "logs"
+
+
+def test_documented_s3_permissions_match_the_calls_of_join(run: Run, web: Cluster) -> None:
+    since = web.aws.journal.now()
+    run(*whole(web))
+    calls = web.aws.journal.calls(since=since, principal="operator")
+    # IAM omits "Bucket" from the lifecycle actions, and tagging on creation needs TagResource.
+    used = {c.operation.replace("BucketLifecycle", "Lifecycle") for c in calls if c.service == "s3"}
+    docs = Path(__file__).parents[2] / "docs"
+    for page, pattern in (("command.md", r"(?m)^\| `s3`.*"), ("getting-started.md", r"`s3:\w+`")):
+        text = " ".join(re.findall(pattern, (docs / page).read_text()))
+        assert set(re.findall(r"([A-Z]\w+)`", text)) == used | {"TagResource"}
 
 
 def test_systems_manager_installs_where_it_can(

@@ -21,7 +21,10 @@ INDEX, INTERFACE = f"{PREFIX}private-ip-index", f"{PREFIX}interface"
 ROUTES, ROUTE = f"{PREFIX}routes", f"{PREFIX}route:"
 _ALIVE = ["pending", "running", "stopping", "stopped"]
 _DENIED = ("AccessDenied", "AccessDeniedException", "UnauthorizedOperation")
-_ACTIONS = {"PutBucketLifecycleConfiguration": "PutLifecycleConfiguration"}
+_ACTIONS = {
+    "GetBucketLifecycleConfiguration": "GetLifecycleConfiguration",
+    "PutBucketLifecycleConfiguration": "PutLifecycleConfiguration",
+}
 """Where IAM has another name than the API."""
 
 Described = Mapping[str, Any]
@@ -78,8 +81,12 @@ class Account:
         self.policy = self.context.plane.outputs["NodePolicyArn"]
         self._client = cache(self.context.plane.client)
 
-    def call(self, service: str, operation: str, *, unless: str = "", **asked: Any) -> Any:
-        """The answer, of all pages; None for the error code `unless`.
+    def call(
+        self, service: str, operation: str, *, unless: str = "", empty_if: str = "", **asked: Any
+    ) -> Any:
+        """Call AWS and return the response, with all pages merged.
+
+        The result is None for the error code `unless`, and {} for the error code `empty_if`.
 
         Raises:
             CommandError: AWS refuses, or does not answer.
@@ -95,6 +102,8 @@ class Account:
                 code, name = error.response["Error"]["Code"], error.operation_name
                 if code == unless:
                     return None
+                if code == empty_if:
+                    return {}
                 if code not in _DENIED:
                     raise
                 lacks = f"you lack the permission {service}:{_ACTIONS.get(name, name)}"

@@ -7,7 +7,6 @@ import shlex
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +15,11 @@ import click
 from eip_arbiter_cli import __version__
 from eip_arbiter_cli.account import Account, DeniedError, Described, named
 from eip_arbiter_cli.exits import CommandError, Exit
+from eip_arbiter_cli.installer_bucket import InstallerBucket
 from eip_arbiter_cli.remote import told
 
 LINK_SECONDS, NODE_SECONDS, POLL_SECONDS = 3600, 300, 1.0
 _UNDER_WAY = ("Pending", "InProgress", "Delayed", "Cancelling")
-_EXPIRY = {"ID": "expire", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 1}}
 
 
 def line_for(url: str, sha256: str) -> str:
@@ -44,18 +43,16 @@ class Delivery:
     _managed: list[Described] = field(default_factory=list)
 
     @property
-    def _bucket(self) -> dict[str, str]:
-        """Anybody can take a bucket's name, so each call says who must own it."""
-        _, _, _, _, owner, _ = self.account.policy.split(":")
-        name = f"eip-arbiter-{owner}-{self.account.context.plane.region_name}"
-        return {"Bucket": name, "ExpectedBucketOwner": owner}
+    def _bucket(self) -> InstallerBucket:
+        return InstallerBucket(self.account)
 
     def plan(self, *, paste: bool) -> list[str]:
         """Finds the nodes that Systems Manager reaches; returns what `deliver` will do."""
         agent = f"eip-agent {__version__}"
         if self.save:
             return [f"  write the installer of {agent} to {self.save}"]
-        lines = [f"  keep {agent} for a day in your private bucket {self._bucket['Bucket']}"]
+        self._bucket.verify_ownership()
+        lines = [f"  keep {agent} for a day in your private bucket {self._bucket.name}"]
         ids = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
         call, found = self.account.call, {}
         try:
@@ -102,30 +99,13 @@ class Delivery:
         return sentence, {**answer, "sha256": sha256}
 
     def _upload(self, file: bytes, sha256: str) -> str:
-        """Returns the link. The file is written each time: an older copy may expire meanwhile."""
-        call, plane, bucket = self.account.call, self.account.context.plane, self._bucket
-        name, key = bucket["Bucket"], f"eip-agent-{__version__}-{sha256[:16]}.sh"
-        expiry: dict[str, Any] = {**bucket, "LifecycleConfiguration": {"Rules": [_EXPIRY]}}
-        let_expire = partial(call, "s3", "put_bucket_lifecycle_configuration", **expiry)
-        try:
-            if not let_expire(unless="NoSuchBucket"):
-                place: dict[str, Any] = {}
-                if plane.region_name != "us-east-1":
-                    place["CreateBucketConfiguration"] = {"LocationConstraint": plane.region_name}
-                call("s3", "create_bucket", unless="BucketAlreadyOwnedByYou", Bucket=name, **place)
-                let_expire()
-            call("s3", "put_object", Key=key, Body=file, **bucket)
-            # The link has the operator's permissions: better fail here than on the node.
-            call("s3", "get_object", Key=key, Range="bytes=0-0", **bucket)["Body"].close()
-        except DeniedError as error:
-            said = f"{error}, or another account owns the bucket {name}"
-            raise CommandError(
-                f"{said}. To do without S3, add: --save FILE", error.status
-            ) from error
+        """Upload the installer and return a presigned link to it."""
+        plane = self.account.context.plane
+        key = self._bucket.upload(f"eip-agent-{__version__}-{sha256[:16]}.sh", file)
         # The dual-stack name serves nodes that have only IPv6, and a gateway endpoint too.
         style = {"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"}
         signer = plane.client("s3", signature_version="s3v4", use_dualstack_endpoint=True, s3=style)
-        asked = {"Bucket": name, "Key": key}
+        asked = {"Bucket": self._bucket.name, "Key": key}
         return str(told(lambda: signer.generate_presigned_url("get_object", asked, LINK_SECONDS)))
 
     def _install(self, node: Described, line: str) -> None:
