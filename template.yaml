@@ -7,8 +7,8 @@ Metadata:
   AWS::ServerlessRepo::Application:
     Name: eip-arbiter
     Description: >-
-      Keeps an Elastic IP on the active node of a Pacemaker cluster, across Availability Zones, and
-      does not let a split-brain move it: failover of a floating IP, decided outside of the cluster.
+      Keeps an Elastic IP on the active node of a Pacemaker cluster, across Availability Zones.
+      A Lambda function outside the cluster decides each failover of the floating IP.
     Author: eip-arbiter
     SpdxLicenseId: Apache-2.0
     LicenseUrl: LICENSE

@@ -177,6 +177,13 @@ def test_a_run_that_ended_before_the_reload_is_finished(node: FakeNode) -> None:
     assert (node.folder / "loaded").read_text() == CONF
 
 
+def test_enabling_warns_before_the_first_change_and_disabling_does_not(node: FakeNode) -> None:
+    _, output = node.setup()
+    assert "WARNING: The quorum device is experimental" in output.partition("\n1/")[0]
+    assert "\n1/" in output, "the first command is numbered"
+    assert "experimental" not in node.setup("off")[1]
+
+
 def test_only_a_cluster_with_fencing_hears_that_its_delays_can_go(node: FakeNode) -> None:
     assert "priority-fencing-delay" not in node.setup()[1]
     node.pacemaker("stonith-enabled=true")

@@ -54,7 +54,12 @@ def main() -> int:
     way = setup.add_mutually_exclusive_group()
     policies = ["freeze", "stop", "off"]
     way.add_argument(
-        "--third-vote", nargs="?", const="freeze", choices=policies, help="default: freeze"
+        "--third-vote",
+        nargs="?",
+        const="freeze",
+        choices=policies,
+        help="experimental: use the arbiter as quorum device. Both partitions can have quorum "
+        "indefinitely; see man eip-agent (default: freeze)",
     )
     way.add_argument(
         "--leave",

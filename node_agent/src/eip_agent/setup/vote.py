@@ -36,6 +36,12 @@ _CONSTRAINT = (  # The id of its rule remembers the former policy.
     f'score="-INFINITY"><expression id="{OUTVOTED}-is" attribute="{INSTANCE_ATTRIBUTE}" '
     f'operation="eq" value="{LOST}"/></rule></rsc_location>'
 )
+EXPERIMENTAL_WARNING = """
+WARNING: The quorum device is experimental. Both partitions can have quorum indefinitely,
+for example after a forced failover away from a node that is unreachable but still running.
+Do not run `eip-arbiter failover --force` until EC2 shows that instance as stopped, and do not
+rely on this quorum device to protect data. For the other causes, run: man eip-agent
+"""
 _FENCING = """With fencing, --third-vote stop is usual. Only the half with the vote fences,
 so you can remove pcmk_delay_base, pcmk_delay_max and priority-fencing-delay.\n"""
 
@@ -83,6 +89,7 @@ class ThirdVote(Setup):
         corosync += [] if is_on else [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
         corosync += [_RELOAD, ["corosync-cfgtool", "-R"]]
         note += _FENCING if is_on and options.get(fencing_option(cib.shown)) == "true" else ""
+        note += EXPERIMENTAL_WARNING if is_on else ""
         return Steps([], corosync + changes if is_on else changes + corosync, note=note)
 
     def _after(self, command: Command, done: Ended) -> None:

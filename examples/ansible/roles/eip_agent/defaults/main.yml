@@ -9,7 +9,7 @@ eip_agent_package_key: ""
 # The Pacemaker resources that addresses follow.
 eip_agent_resources: [eip]
 
-# More lines of eip-agent.conf, such as {health_units: nginx.service}. man eip-agent.conf has them all.
+# More lines of eip-agent.conf, such as {proxy: "http://proxy.example:3128"}. man eip-agent.conf has them all.
 eip_agent_settings: {}
 
 # Closes the metadata service to all users but root, the agent and these. This is off because programs of
