@@ -18,7 +18,7 @@ NAMED := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/% -k,$(ARGS)
 PYTHONPATH_ALL := layers/contract/src:layers/core/src:node_agent/src:cli/src:.
 export SAM_CLI_TELEMETRY := 0
 
-.PHONY: help demo lab lab-faults lab-vote troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots explore spec site check lint build deploy remove acceptance release agent-packages repository packages clean
+.PHONY: help demo lab lab-faults lab-vote troubles outage matrix test test-all soak assumptions clusters sim sim-mutants bench hostile docs screenshots spec site check lint build deploy remove acceptance release agent-packages repository packages clean
 
 help: ## List the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -81,9 +81,6 @@ screenshots: $(VENV)/.dev ## Take the dashboard's pictures for the docs: Chromiu
 
 hostile: $(VENV)/.dev ## Send hostile input to a running agent: INPUTS=100000, ARGS="--python python3.13"
 	@cd tests && PYTHONPATH=../layers/contract/src:../node_agent/src ../$(PY) -m agent.hostile --inputs $(INPUTS) $(ARGS)
-
-explore: $(VENV)/.dev ## Try every order of events in a small cluster: ARGS="--nodes 2 --depth 12"
-	@cd tests && ../$(PY) -m exploration $(ARGS)
 
 spec: | $(VENV)/bin/python ## Check the formal specification, or a history: ARGS=--long, ARGS="--history FILE"
 	@$(PY) -m spec $(ARGS)

@@ -20,7 +20,7 @@ PRODUCT = frozenset({"agent", "contract", "core", "scenarios", "simulation"})
 """Folders whose tests are quick unless they are marked `long`."""
 ELSEWHERE = frozenset({"cluster"})
 """Folders in which single tests are marked `quick`."""
-COMPUTING = frozenset({"exploration", "fuzzing", "packages", "scenarios", "simulation", "spec"})
+COMPUTING = frozenset({"fuzzing", "packages", "scenarios", "simulation", "spec"})
 """Folders in which no time-out of the product waits for the test's process."""
 
 

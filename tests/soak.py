@@ -69,13 +69,6 @@ def _clusters(seed: int) -> tuple[Sequence[str], int]:
     return ("clusters", "DRAWS=50", f"SEED={seed}"), 50
 
 
-_WORLDS = cycle(("--nodes 2 --depth 5", "--nodes 3 --depth 4", "--nodes 2 --depth 6 --orders 0"))
-
-
-def _exploration(_seed: int) -> tuple[Sequence[str], int]:
-    return ("explore", f"ARGS={next(_WORLDS)}"), 1
-
-
 _PYTHONS = cycle([path for minor in range(9, 15) if (path := interpreter(f"3.{minor}"))])
 
 
@@ -93,11 +86,10 @@ def _distributions(_seed: int) -> tuple[Sequence[str], int]:
 def parts() -> list[Part]:
     """All parts, with their shares of the time."""
     return [
-        Part("simulated seeds", 0.35, _simulation),
+        Part("simulated seeds", 0.40, _simulation),
         Part("fault rounds of ten", 0.25, _fault_rounds, needs="pcs"),
         Part("promise rounds of ten", 0.15, _promise_rounds, needs="pcs"),
         Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters, needs="pcs"),
-        Part("explorations", 0.05, _exploration, most=3),
         Part("rounds of 20,000 hostile inputs", 0.05, _hostile_input),
         Part("checks of the specification", 0.02, lambda _: (("spec",), 1), needs="spin", most=1),
         Part(

@@ -131,6 +131,44 @@
     kind: keep
     sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to answer"
 
+- name: new-active-node-dies-after-a-late-claim
+  says: >-
+    n2 got the IP by a claim that arrived 6 s late, and died before its next report. The move may
+    have interrupted its connection to AWS, but the start on n1 has waited 12 s, which is the limit.
+  nodes:
+    n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
+         lost: {n2: 12 s}, in_alarm_for: 12 s}
+    n2: {heard: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, awaiting: [eip]}
+  addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
+  expect:
+    rule: R070
+    kind: grant
+    to: n1
+    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
+
+- name: start-has-not-waited-12-seconds-for-the-new-active-node
+  says: The start on n1 has waited one millisecond less, so the grace period of n2 still applies.
+  like: new-active-node-dies-after-a-late-claim
+  but: {nodes.n1.resources.eip: starting for 11.999 s}
+  narrowly_not: R070
+  expect:
+    rule: R999
+    kind: keep
+    sentence: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to answer"
+
+- name: grace-period-of-the-new-active-node-has-ended
+  says: >-
+    The start on n1 has waited less than 12 s, but the move was 23 s ago. n2 has had 20 s to
+    reconnect and 3 s to report.
+  like: new-active-node-dies-after-a-late-claim
+  but: {nodes.n1.resources.eip: starting for 6 s, nodes.n2.heard: 23 s ago,
+        addresses.eip.granted: 23 s ago}
+  expect:
+    rule: R070
+    kind: grant
+    to: n1
+    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (3.0 s)"
+
 - name: holder-that-is-not-registered
   says: The address is on an instance that the arbiter does not know, as after a first deployment.
   nodes:

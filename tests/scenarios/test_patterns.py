@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from exploration.patterns import START_WAIT_MS, Play, Said, only_claimant_is_quorate, pairs
+from scenarios.patterns import START_WAIT_MS, Play, Said, only_claimant_is_quorate, pairs
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 """All patterns take a minute of one processor, and a busy machine may have little of it left."""
 
 Outcomes = dict[tuple[Said | None, Said], int | None]
