@@ -49,6 +49,7 @@ test: $(VENV)/.dev ## Test the product in two minutes; one file or test: ARGS=te
 
 test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (25 min); real clusters and the browser need `make packages`
 	@$(if $(NAMED),:,$(PYTEST) -m "not quick" -n 4 $(ARGS))
+	@$(if $(NAMED),:,cd tests && ../$(PY) -m planted_bugs)
 
 soak: $(VENV)/.dev ## Search for rare faults: MINUTES=60, ARGS="--only rounds"
 	@cd tests && ../$(PY) -m soak --minutes $(MINUTES) $(ARGS)

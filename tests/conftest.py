@@ -18,7 +18,7 @@ from lab.cluster.enclosure import put_session_first
 TESTS = Path(__file__).parent
 PRODUCT = frozenset({"agent", "contract", "core", "scenarios", "simulation"})
 """Folders whose tests are quick unless they are marked `long`."""
-ELSEWHERE = frozenset({"cluster"})
+ELSEWHERE = frozenset({"cluster", "planted_bugs"})
 """Folders in which single tests are marked `quick`."""
 COMPUTING = frozenset({"fuzzing", "packages", "scenarios", "simulation", "spec"})
 """Folders in which no time-out of the product waits for the test's process."""

@@ -59,6 +59,7 @@ class TestDescriptionsLag:
         local.hear(cluster.runs("n1"))
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
+    @pytest.mark.quick  # it catches a planted bug
     def test_a_resumed_move_is_not_taken_for_done_by_the_association_before_it(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:

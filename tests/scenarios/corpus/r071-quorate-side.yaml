@@ -43,6 +43,16 @@
     kind: note
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
+- name: active-node-has-rejoined-the-quorate-side
+  says: The partition has ended and n2 lists n1 as a member again. The last report of n1, without quorum, is outdated.
+  like: quorate-side-of-three-nodes
+  but: {nodes.n2.members: [n1, n2, n3]}
+  narrowly_not: R071
+  expect:
+    rule: R072
+    kind: note
+    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
 - name: quorum-device-decides-between-two-nodes
   says: Two nodes with a quorum device, which sided with n2.
   nodes:

@@ -1,0 +1,1 @@
+"""Deliberate one-expression bugs that prove that the regression suite detects real faults."""
