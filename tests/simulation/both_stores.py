@@ -10,19 +10,6 @@ from typing import Any
 import boto3
 import builders
 from botocore.config import Config
-from eip_arbiter.aws.clients import DYNAMODB_CONFIG
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.outcome import ReportSeen
-from eip_arbiter.decision.snapshot import (
-    Address,
-    HistoryEntry,
-    Phase,
-    Snapshot,
-)
-from eip_arbiter.ports import (
-    Store,
-)
 from eip_contract.report import NodeReport
 from eip_contract.state_item import (
     STATE_SORT_KEY,
@@ -33,6 +20,17 @@ from eip_contract.state_item import (
 
 from lab.embedded.cloud import EmbeddedAws
 from simulation.memory_store import MemoryStore
+from simulation.product import (
+    DYNAMODB_CONFIG,
+    Address,
+    DynamoDbStore,
+    HistoryEntry,
+    HistoryFacts,
+    Phase,
+    ReportSeen,
+    Snapshot,
+    Store,
+)
 
 NOW = builders.NOW
 PATIENT = Config(read_timeout=30)

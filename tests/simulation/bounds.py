@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address
 from eip_contract.report import NodeReport
 
 from lab.limits import Limit, RateLimit
 from simulation import truth
+from simulation.product import Address
 
 if TYPE_CHECKING:
     from simulation.node import Node

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import builders
 import pytest
-from eip_arbiter.decision.snapshot import (
-    Snapshot,
-)
 
 from lab.embedded.cloud import EmbeddedAws
 from simulation.both_stores import NOW, Subject, in_dynamodb, in_memory, read, report, unheld
+from simulation.product import (
+    Snapshot,
+)
 
 ROOT = Path(__file__).parents[2]
 

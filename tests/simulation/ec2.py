@@ -9,8 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from eip_arbiter.decision.snapshot import Address, Node
-from eip_arbiter.ports import Association
+from simulation.product import Address, Association, Node
 
 MEDDLED = -2
 """The term under which somebody changes an association by hand."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address
 from eip_contract.report import NodeReport
 
 from lab.limits import ROUNDING_SECONDS, Allowance, Limit
 from simulation.clock import EPOCH_SECONDS
+from simulation.product import Address
 from simulation.truth import claims, is_half
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
 from eip_contract.report import NodeReport
 
 from lab.limits import ROUNDING_SECONDS, Allowance, Limit
 from simulation.ec2 import MEDDLED, Landing
+from simulation.product import Address, Phase, Snapshot
 from simulation.truth import (
     address_of,
     by_allocation,

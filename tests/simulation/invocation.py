@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Snapshot
-from eip_arbiter.ports import StoreUnansweredError
+from simulation.product import Address, Snapshot, StoreUnansweredError
 
 if TYPE_CHECKING:
     from simulation.memory_store import MemoryStore

@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision import decide
-from eip_arbiter.decision.snapshot import Phase
 from eip_contract.answer import FOREIGN, STRANGER
 
 from lab.limits import Allowance, Limit
 from simulation import truth
 from simulation.deadline import Deadline
+from simulation.product import Phase, decide
 
 if TYPE_CHECKING:
     from simulation.node import Node

@@ -12,32 +12,33 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.aws.state_item import from_snapshot
-from eip_arbiter.decision.forgetting import former_with, unheld
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportSeen, reports_of
-from eip_arbiter.decision.snapshot import (
+from eip_contract.report import NodeReport
+from eip_contract.state_item import ClusterStatus, read_plain, to_attribute
+
+from simulation.product import (
+    NOTHING_SAID,
     Address,
+    Committed,
+    Count,
     Ec2Evidence,
     FormerReport,
     HistoryEntry,
-    Node,
-    Phase,
-    Snapshot,
-    overtaken_by,
-)
-from eip_arbiter.decision.votes import Count
-from eip_arbiter.ports import (
-    NOTHING_SAID,
-    Committed,
+    LastReport,
     LostRace,
+    Membership,
+    Node,
     PauseSaid,
+    Phase,
+    ReportSeen,
+    Snapshot,
     StaleReport,
     Unregistered,
+    former_with,
+    from_snapshot,
+    overtaken_by,
+    reports_of,
+    unheld,
 )
-from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, read_plain, to_attribute
 
 
 class MemoryStore:

@@ -16,8 +16,6 @@ import multiprocessing
 from collections.abc import Iterator
 from pathlib import Path
 
-from eip_arbiter.decision.transition import InvariantViolatedError
-
 from simulation import (
     mutant,
     planted_aimed,  # noqa: F401 - adds its own to the list, as the next ones do
@@ -27,6 +25,7 @@ from simulation import (
     planted_rules,  # noqa: F401
     planted_unkind,  # noqa: F401
 )
+from simulation.product import InvariantViolatedError
 from simulation.scenes import SCENES
 from simulation.setup import make_setup
 from simulation.shrink import broken

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.snapshot import Order, Snapshot
-
 from lab.limits import Allowance, Limit
 from simulation import standing_by, truth
+from simulation.product import Order, Snapshot
 
 if TYPE_CHECKING:
     from simulation.invocation import Invocation

@@ -7,8 +7,7 @@ import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from eip_arbiter.aws.route_tables import KIND, Place
-from eip_arbiter.decision.snapshot import Address
+from simulation.product import KIND, Address, Place
 
 if TYPE_CHECKING:
     from simulation.setup import Setup

@@ -10,24 +10,28 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportSeen
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
-from eip_arbiter.decision.votes import Count
-from eip_arbiter.ports import (
-    NOT_FREE,
-    NOTHING_SAID,
-    Association,
-    Committed,
-    FailureKind,
-    LostRace,
-    MoveFailedError,
-    PauseSaid,
-)
 from eip_contract.report import NodeReport
 from greenlet import getcurrent
 
 from simulation.invocation import Invocation, Killed, ServiceError
+from simulation.product import (
+    NOT_FREE,
+    NOTHING_SAID,
+    Address,
+    Association,
+    Committed,
+    Count,
+    FailureKind,
+    HistoryEntry,
+    LostRace,
+    Membership,
+    MoveFailedError,
+    Node,
+    PauseSaid,
+    Phase,
+    ReportSeen,
+    Snapshot,
+)
 
 if TYPE_CHECKING:
     from simulation.region import Region

@@ -1,9 +1,11 @@
-"""The simulation's adapter to the agent: the only module that imports `eip_agent`.
+"""The simulation's adapter: the only module that imports `eip_agent` and `eip_arbiter`.
 
-If an agent module is moved or renamed, only this module changes. The planted bugs (`planted_*.py`)
-are the exception, because their purpose is to replace the product's internals.
+If a product module is moved or renamed, only this module changes. There are two exceptions. The
+planted bugs (`planted_*.py`) exist to replace the product's internals, and `eip_contract` is the
+public interface between the agent and the arbiter.
 """
 
+# ruff: noqa: F401 - the other modules import these names from here
 # ruff: noqa: SLF001 - the invariant checks read state that the agent does not publish
 
 from __future__ import annotations
@@ -24,36 +26,64 @@ from eip_agent.remember.sight import NEVER, OPEN, Chance, PacemakerView, Sight
 from eip_agent.report import voter
 from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
+from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.arbitrate.arbitration import Arbiter
+from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_GLANCE_CONFIG, EC2_WATCH_CONFIG
+from eip_arbiter.aws.dynamodb_store import DynamoDbStore
+from eip_arbiter.aws.ec2_kinds import Kinds
+from eip_arbiter.aws.ec2_routes import Ec2Routes
+from eip_arbiter.aws.route_tables import KIND, Place
+from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES
+from eip_arbiter.aws.state_item import from_snapshot
+from eip_arbiter.decision import decide, members, votes
+from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.forgetting import MOST_FORMER, former_with, unheld
+from eip_arbiter.decision.history import HistoryFacts
+from eip_arbiter.decision.last_report import LastReport
+from eip_arbiter.decision.membership import Membership
+from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.policy import Policy
+from eip_arbiter.decision.snapshot import (
+    ELASTIC_IP,
+    GOING_INSTANCE,
+    Address,
+    Ec2Evidence,
+    FormerReport,
+    HistoryEntry,
+    Node,
+    Order,
+    Phase,
+    Snapshot,
+    Taken,
+    overtaken_by,
+)
+from eip_arbiter.decision.transition import InvariantViolatedError
+from eip_arbiter.decision.votes import Count
+from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.handlers.api import ApiHandler
+from eip_arbiter.handlers.arbitration import ArbitrationHandler
+from eip_arbiter.handlers.reconciler import ReconcilerHandler
+from eip_arbiter.looks import Outside, Seen
+from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.ports import (
+    NOT_FREE,
+    NOTHING_SAID,
+    Association,
+    Committed,
+    FailureKind,
+    LostRace,
+    MoveFailedError,
+    PauseSaid,
+    StaleReport,
+    Store,
+    StoreUnansweredError,
+    Surveyed,
+    Tagged,
+    Unregistered,
+)
+from eip_arbiter.watch.watching import Watch
 from eip_contract.report import NodeReport
 from eip_contract.state_item import ClusterStatus
-
-__all__ = [
-    "COMMAND_SECONDS",
-    "FUNCTION_SECONDS",
-    "NEVER",
-    "OPEN",
-    "UNHEARD",
-    "Agent",
-    "Chance",
-    "CibCopy",
-    "Clock",
-    "Credentials",
-    "Ended",
-    "Environment",
-    "ExchangeError",
-    "Files",
-    "Handler",
-    "Identity",
-    "Keys",
-    "Lease",
-    "NoAnswerError",
-    "NoReadingError",
-    "PacemakerView",
-    "Settings",
-    "Sight",
-    "System",
-    "voter",
-]
 
 
 def get_incarnation(agent: Agent) -> int:

@@ -12,16 +12,6 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any
 
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Snapshot
-from eip_arbiter.handlers.api import ApiHandler
-from eip_arbiter.handlers.arbitration import ArbitrationHandler
-from eip_arbiter.handlers.reconciler import ReconcilerHandler
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.ports import MoveFailedError
-from eip_arbiter.watch.watching import Watch as WatchFunction
 from eip_contract.report import NodeReport
 from eip_contract.state_item import ClusterStatus, from_attribute, read_plain
 from lambda_context import FakeLambdaContext
@@ -32,7 +22,19 @@ from simulation.ec2 import ModelEc2
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.memory_store import MemoryStore, to_status
 from simulation.ports import EC2_CLIENT_SECONDS, FUNCTION_SECONDS, Ports
-from simulation.product import Settings
+from simulation.product import (
+    ApiHandler,
+    Arbiter,
+    ArbitrationHandler,
+    Inspection,
+    Kinds,
+    MoveFailedError,
+    Policy,
+    ReconcilerHandler,
+    Settings,
+    Snapshot,
+)
+from simulation.product import Watch as WatchFunction
 from simulation.region_ports import (
     NotedStore,
     Notices,

@@ -9,28 +9,33 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.arbitrate.announcing import Announcement
-from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.decision.outcome import ReportSeen
-from eip_arbiter.decision.snapshot import ELASTIC_IP, Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.clusters import Read
-from eip_arbiter.looks import Outside, Seen
-from eip_arbiter.ports import (
-    NOTHING_SAID,
-    Association,
-    Committed,
-    FailureKind,
-    LostRace,
-    MoveFailedError,
-    PauseSaid,
-    Surveyed,
-    Tagged,
-)
 from greenlet import getcurrent
 
 from simulation.invocation import Invocation
 from simulation.memory_store import MemoryStore
 from simulation.ports import ElasticIpPort, Ports
+from simulation.product import (
+    ELASTIC_IP,
+    NOTHING_SAID,
+    Address,
+    Announcement,
+    Association,
+    Committed,
+    FailureKind,
+    HistoryEntry,
+    Kinds,
+    LostRace,
+    MoveFailedError,
+    Node,
+    Outside,
+    PauseSaid,
+    Read,
+    ReportSeen,
+    Seen,
+    Snapshot,
+    Surveyed,
+    Tagged,
+)
 
 if TYPE_CHECKING:
     from simulation.region import Region

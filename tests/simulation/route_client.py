@@ -13,12 +13,16 @@ from typing import TYPE_CHECKING, Any, cast
 
 from botocore.config import Config
 from botocore.exceptions import ClientError, ReadTimeoutError
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG, EC2_WATCH_CONFIG
-from eip_arbiter.aws.ec2_routes import Ec2Routes
-from eip_arbiter.ports import Association
 
 from simulation import clock
 from simulation.ports import _Steps
+from simulation.product import (
+    EC2_CONFIG,
+    EC2_GLANCE_CONFIG,
+    EC2_WATCH_CONFIG,
+    Association,
+    Ec2Routes,
+)
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client

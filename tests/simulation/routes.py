@@ -11,12 +11,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from eip_arbiter.aws.route_tables import Place
-from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES
-from eip_arbiter.decision.snapshot import Address
-from eip_arbiter.ports import Association
-
 from simulation.ec2 import DESCRIBED_SECONDS, DESCRIBED_SOONER, MEDDLED, Landing, ModelEc2
+from simulation.product import DECLARED, TAG_ROUTES, Address, Association, Place
 
 DEFAULT_ROUTE = "0.0.0.0/0"
 

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Phase
-
 from lab.limits import Allowance
 from simulation.invariants import may_repair_redundantly
+from simulation.product import Address, Phase
 from simulation.routes import RouteChange
 
 if TYPE_CHECKING:

@@ -8,10 +8,9 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Phase
-
 from lab.limits import Allowance, Limit
 from simulation.invariants import NEVER, is_unforeseen
+from simulation.product import Address, Phase
 from simulation.truth import (
     address_of,
     holders,

@@ -11,10 +11,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address
-
 from simulation import truth
 from simulation.ec2 import Landing
+from simulation.product import Address
 
 if TYPE_CHECKING:
     from simulation.node import Node

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address
-
 from simulation import standing_by, truth
+from simulation.product import Address
 
 if TYPE_CHECKING:
     from simulation.acts import Scene

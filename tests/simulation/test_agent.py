@@ -26,11 +26,11 @@ def wait_for_report(stage: Stage, node: Node) -> float:
     return stage.world.loop.now
 
 
-def test_only_the_adapter_and_the_planted_bugs_import_the_agent() -> None:
+def test_only_the_adapter_and_the_planted_bugs_import_the_product() -> None:
     importers = {
         path.name
         for path in Path(__file__).parent.glob("*.py")
-        if re.search(r"^\s*(from|import) eip_agent\b", path.read_text(), re.MULTILINE)
+        if re.search(r"^\s*(from|import) eip_(agent|arbiter)\b", path.read_text(), re.MULTILINE)
     }
     assert {name for name in importers if not name.startswith("planted_")} == {"product.py"}
 

@@ -14,18 +14,6 @@ from typing import Any
 import builders
 import pytest
 from builders import refused
-from eip_arbiter.decision.snapshot import (
-    Order,
-    Phase,
-    Snapshot,
-)
-from eip_arbiter.ports import (
-    Committed,
-    LostRace,
-    PauseSaid,
-    StaleReport,
-    Unregistered,
-)
 
 from simulation.both_stores import (
     NOW,
@@ -35,6 +23,16 @@ from simulation.both_stores import (
     report,
     seen,
     unheld,
+)
+from simulation.product import (
+    Committed,
+    LostRace,
+    Order,
+    PauseSaid,
+    Phase,
+    Snapshot,
+    StaleReport,
+    Unregistered,
 )
 
 

@@ -6,18 +6,6 @@ from dataclasses import replace
 
 import builders
 import pytest
-from eip_arbiter.decision.forgetting import MOST_FORMER
-from eip_arbiter.decision.snapshot import (
-    Node,
-    Phase,
-    Snapshot,
-)
-from eip_arbiter.ports import (
-    Committed,
-    LostRace,
-    StaleReport,
-    Unregistered,
-)
 
 from simulation.both_stores import (
     NOW,
@@ -25,6 +13,16 @@ from simulation.both_stores import (
     granted,
     read,
     report,
+)
+from simulation.product import (
+    MOST_FORMER,
+    Committed,
+    LostRace,
+    Node,
+    Phase,
+    Snapshot,
+    StaleReport,
+    Unregistered,
 )
 
 

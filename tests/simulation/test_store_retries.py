@@ -8,15 +8,6 @@ from typing import Any
 
 import builders
 import pytest
-from eip_arbiter.decision.snapshot import (
-    Phase,
-    Snapshot,
-)
-from eip_arbiter.ports import (
-    Committed,
-    LostRace,
-    StaleReport,
-)
 
 from simulation.both_stores import (
     NOW,
@@ -27,6 +18,13 @@ from simulation.both_stores import (
     read,
     report,
     seen,
+)
+from simulation.product import (
+    Committed,
+    LostRace,
+    Phase,
+    Snapshot,
+    StaleReport,
 )
 
 pytestmark = pytest.mark.long

@@ -11,15 +11,6 @@ from typing import Any
 import builders
 import pytest
 from builders import refused
-from eip_arbiter.decision.snapshot import (
-    GOING_INSTANCE,
-    HistoryEntry,
-    Order,
-    Phase,
-    Snapshot,
-    Taken,
-)
-from eip_arbiter.ports import Store
 
 from lab.embedded.cloud import EmbeddedAws
 from simulation.both_stores import (
@@ -32,6 +23,15 @@ from simulation.both_stores import (
     report,
     seen,
     unheld,
+)
+from simulation.product import (
+    GOING_INSTANCE,
+    HistoryEntry,
+    Order,
+    Phase,
+    Snapshot,
+    Store,
+    Taken,
 )
 
 pytestmark = pytest.mark.long

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from eip_arbiter.decision import members
-from eip_arbiter.decision.membership import Membership
 
+from simulation.product import Membership, members
 from simulation.setup import Setup, strangers_setup
 from simulation.world import run
 

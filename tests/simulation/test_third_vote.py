@@ -16,10 +16,6 @@ from functools import partial
 
 import pytest
 from builders import NOW, POLICY, address, instance_id, node, node_report
-from eip_arbiter.aws.state_item import from_snapshot
-from eip_arbiter.decision import votes
-from eip_arbiter.decision.snapshot import Node, Snapshot
-from eip_arbiter.ports import Committed
 from eip_contract.reason_code import ReasonCode
 from eip_contract.report import NodeReport, Suspect
 from eip_contract.state_item import ClusterStatus, read_plain
@@ -27,7 +23,19 @@ from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
 
 from lab.limits import Allowance, Limit
 from simulation.memory_store import MemoryStore
-from simulation.product import NEVER, OPEN, Lease, PacemakerView, Sight, voter
+from simulation.product import (
+    NEVER,
+    OPEN,
+    Committed,
+    Lease,
+    Node,
+    PacemakerView,
+    Sight,
+    Snapshot,
+    from_snapshot,
+    voter,
+    votes,
+)
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
 KINDS = ("ring", "power", "hung", "restart", "sends", "hears", "failed", "mend")

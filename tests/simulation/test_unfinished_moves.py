@@ -10,12 +10,11 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.snapshot import Address, Phase
 
 from simulation import truth
 from simulation.node import Node
 from simulation.overlay import Overlay
+from simulation.product import Address, Case, Phase
 from simulation.stage import Stage
 from simulation.test_standing_by import seed
 from simulation.world import SimulatedCluster

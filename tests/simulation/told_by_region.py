@@ -6,8 +6,6 @@ import functools
 import re
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.snapshot import Address, Snapshot
-from eip_arbiter.ports import Committed
 from eip_contract.report import NodeReport
 
 from lab.limits import Allowance, Limit
@@ -24,6 +22,7 @@ from simulation import (
 )
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
+from simulation.product import Address, Committed, Snapshot
 from simulation.watch import NEVER, Grant, Heard, Watch
 
 if TYPE_CHECKING:

@@ -6,10 +6,10 @@ import itertools
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Phase
 from eip_contract.report import NodeReport
 
 from lab.limits import Limit
+from simulation.product import Address, Phase
 
 if TYPE_CHECKING:
     from simulation.node import Node

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from eip_arbiter.aws.state_item import from_snapshot
-from eip_arbiter.decision.snapshot import Snapshot
 from eip_contract import state_item as key
 from eip_contract.report import NodeReport, parse_report
 
 from simulation.memory_store import read_item
+from simulation.product import Snapshot, from_snapshot
 
 STACK, AGENTS = "stack", "agents"
 ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.snapshot import Address
 from eip_contract.report import NodeReport
 
 from lab.limits import Allowance, AllowanceLedger
@@ -20,6 +19,7 @@ from simulation import bounds
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
 from simulation.event_log import Field
+from simulation.product import Address
 
 if TYPE_CHECKING:
     from simulation.faults import Fault

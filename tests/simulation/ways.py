@@ -11,12 +11,10 @@ import random
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
-from eip_arbiter.ports import Association
-
 from lab.limits import Allowance, Limit
 from simulation.ec2 import Landing
 from simulation.node import Node
+from simulation.product import Address, Association, Phase, Snapshot
 from simulation.truth import UNHEARD_SECONDS
 
 if TYPE_CHECKING:

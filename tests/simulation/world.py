@@ -10,9 +10,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from eip_arbiter.decision.snapshot import Address
-from eip_arbiter.decision.snapshot import Node as NodeFacts
-
 from simulation import clock, operators, truth
 from simulation.acts import Scene
 from simulation.clock import Loop
@@ -24,6 +21,8 @@ from simulation.invocation import Invocation
 from simulation.node import Node
 from simulation.pacemaker import PacemakerCluster
 from simulation.pacemaker_state import Peer
+from simulation.product import Address
+from simulation.product import Node as NodeFacts
 from simulation.region import Region
 from simulation.setup import Setup
 from simulation.watch import NEVER
