@@ -70,7 +70,7 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
     item, extra = json.loads(STATE_ITEM), [None] * 20
     report, address = next(iter(item["r"].values())), item["a"]["vip"]
     resource = next(iter(report["k"]))
-    records = [
+    records: list[tuple[Document, str, list[Any]]] = [
         (report, keys.BALLOT, [1, 1, 0, False, False]),
         (report, "o", ["ops-1", "done", ""]),
         (report["k"], resource, ["started", 5]),

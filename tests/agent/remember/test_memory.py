@@ -57,3 +57,18 @@ def test_a_note_is_read_once(tmp_path: Path, kind: str) -> None:
     assert not words.drop_note(others[kind], "eip")
     assert words.drop_note(kind, "eip")
     assert not words.drop_note(kind, "eip")
+
+
+def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) -> None:
+    stored = {
+        "state": "started",
+        "term": 7,
+        "public_ip": "203.0.113.7",
+        "table_id": "t1",
+        "unread": True,
+        "lost": "moved",
+    }
+    (tmp_path / "words.json").write_text(json.dumps({"eip": {**stored, "added_later": 1}}))
+    files = Words(str(tmp_path))
+    files.save(files.load(99.0))
+    assert json.loads((tmp_path / "words.json").read_text()) == {"eip": stored}

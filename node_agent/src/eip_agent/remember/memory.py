@@ -18,7 +18,16 @@ from eip_contract.document import read_object
 from eip_agent.remember.sight import Word
 
 _MOST_BYTES = 1024 * 1024
-_KEPT = ("state", "term", "public_ip", "table_id", "unread", "lost")
+_STORED_KEYS = {
+    "state": "state",
+    "term": "term",
+    "public_ip": "public_ip",
+    "table_id": "table_id",
+    "unread": "unread",
+    "lost": "lost",
+}
+"""The key in words.json for each stored field. The keys must stay, because an upgrade restarts the
+agent under a running resource."""
 
 
 def replace_file(path: str, text: str) -> None:
@@ -100,14 +109,19 @@ class Words:
     def load(self, now: float) -> dict[str, Word]:
         """The remembered words as of `now`; a start that was waiting has to be said again."""
         return {
-            name: Word(at=now, **{key: raw[key] for key in _KEPT if key in raw})
+            name: Word(
+                at=now, **{field: raw[key] for field, key in _STORED_KEYS.items() if key in raw}
+            )
             for name, raw in self._files.read_json(self._path).items()
             if isinstance(raw, dict) and raw.get("state") in ("started", "stopped")
         }
 
     def save(self, words: dict[str, Word]) -> None:
         """Remembers the words, or else none: after a restart, older ones would be believed."""
-        plain = {name: {key: getattr(word, key) for key in _KEPT} for name, word in words.items()}
+        plain = {
+            name: {key: getattr(word, field) for field, key in _STORED_KEYS.items()}
+            for name, word in words.items()
+        }
         try:
             self._files.write_json(self._path, plain)
         except OSError:
