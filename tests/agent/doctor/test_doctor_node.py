@@ -346,3 +346,10 @@ def test_the_second_way_is_tried_with_the_last_report(
     keys: Any = SimpleNamespace(current=lambda: KEYS)
     found = try_second_way(given, keys, answer)
     assert (found.level, says in found.found) == (level, True)
+
+
+def test_doctor_advises_a_restart_when_the_running_agent_has_no_error_codes() -> None:
+    status = agent_says()
+    del status["error_codes"]
+    (finding,) = local.check_agent(status)
+    assert (finding.level, finding.todo) == ("warning", "systemctl restart eip-agent")

@@ -24,7 +24,7 @@ _FACTS = ("endangered", "passed_over")
 
 def has_error(answer: Mapping[str, Any], call: str) -> bool:
     """Return True if the agent's status has an error code for this call."""
-    return call in answer["error_codes"]
+    return call in answer.get("error_codes", ())
 
 
 def wrong_with(answer: Mapping[str, Any], *keys: str) -> list[str]:
@@ -40,6 +40,10 @@ def troubles(answer: Mapping[str, Any]) -> list[str]:
         answer: the running agent's status. What an older agent does not tell is left out.
     """
     found = list(_of_the_control_plane(answer))
+    if "error_codes" not in answer:
+        found.append(
+            "the running agent is too old to report errors. Run: systemctl restart eip-agent"
+        )
     report = answer.get("report")
     if report is None:
         return [*found, "the agent has composed no report so far"]

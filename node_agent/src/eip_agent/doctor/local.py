@@ -44,7 +44,11 @@ def _version(check: str, output: str, package: str) -> Finding:
 
 def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
     """Judges what the running agent says of itself."""
-    running, codes = answer.get("version", ""), answer["error_codes"]
+    running, codes = answer.get("version", ""), answer.get("error_codes")
+    if codes is None:
+        text = "the running agent is too old to report errors"
+        yield warning("Agent", text, "systemctl restart eip-agent")
+        return
     if running != __version__:
         text = f"version {running or 'unknown'} runs, but {__version__} is installed"
         yield warning("Agent", text, "systemctl restart eip-agent")
@@ -53,15 +57,7 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
     for text in wrong_with(answer, "passed_over"):
         todo = "look at the clock, and whether another agent reports as this instance"
         yield warning("Agent", text, todo)
-    for text in wrong_with(answer, "publishing"):
-        yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
-    for text in wrong_with(answer, "reading"):
-        yield failure("Reading the state", text, remedy(codes["reading"], DYNAMODB))
-    if "publishing" not in codes and answer["reports_sent"]:
-        yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
-    elif "publishing" not in codes:
-        text = "EventBridge has taken no report of this agent so far, nor refused one"
-        yield failure("Publishing", text, "wait some seconds, then run doctor again")
+    yield from _check_aws_calls(answer, codes)
     for text in wrong_with(answer, "keeping"):
         yield warning("Agent", text, "look at the disk, and at `state_dir`: break-glass needs it")
     down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
@@ -71,6 +67,19 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
     for resource in answer["refused_starts"]:
         text = f"a start of {resource} was refused here; it is forgotten when the reason is gone"
         yield note("Agent", text)
+
+
+def _check_aws_calls(answer: Mapping[str, Any], codes: Mapping[str, str]) -> Iterator[Finding]:
+    """Check the results of the running agent's calls to EventBridge and DynamoDB."""
+    for text in wrong_with(answer, "publishing"):
+        yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
+    for text in wrong_with(answer, "reading"):
+        yield failure("Reading the state", text, remedy(codes["reading"], DYNAMODB))
+    if "publishing" not in codes and answer["reports_sent"]:
+        yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
+    elif "publishing" not in codes:
+        text = "EventBridge has taken no report of this agent so far, nor refused one"
+        yield failure("Publishing", text, "wait some seconds, then run doctor again")
 
 
 def no_agent(reason: str, *, refused: bool) -> Finding:
