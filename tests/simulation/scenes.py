@@ -145,6 +145,22 @@ def reports_of_a_dead_holder_trickle_in(seed: int) -> None:
     assert down <= 10, DOWN
 
 
+@shows("forgotten_node_leaves_no_trace")
+def outdated_report_arrives_after_its_node_was_removed(seed: int) -> None:
+    stage = Stage(seed)
+    (node,), region = stage.others, stage.world.region
+    outdated = stage.world.watch.heard[node.instance_id].report
+    stage.unserved(15)
+    node.cut_power()
+    stage.world.operator_removes(stage.cluster, node)
+    stage.unserved(2)
+    region.deliver_twin(outdated)
+    stage.unserved(2)
+    snapshot = region.store.read(node.cluster_id)
+    known = snapshot.nodes.get(node.instance_id) if snapshot else None
+    assert not (known and known.report), "the arbiter accepted an outdated report"
+
+
 @shows("new_holder_has_a_way")
 def cut_while_a_move_keeps_the_holder_from_aws(seed: int) -> None:
     died = Fault("holder_dies", 40.0, 70.0, 0, 0, 0.9)

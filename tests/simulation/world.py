@@ -410,6 +410,11 @@ class World:
         }
         self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
 
+    def operator_removes(self, cluster: SimulatedCluster, node: Node) -> None:
+        """Remove a node from the cluster's state, as an operator would."""
+        payload = {"verb": "forget", "cluster": cluster.cluster_id, "node": node.name}
+        self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
+
     def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:
         number = f"request-{self.loop.events}"
         payload = {**payload, "by": f"op-{number}"}
