@@ -98,9 +98,9 @@ class Aws:
             for node in self._nodes
         }
 
-    def reached(self, _cluster_id: str) -> Mapping[str, bool]:
+    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
         """There are no routes."""
-        return {}
+        return []
 
     def dry_run(self, *_where: str) -> str | None:
         """No objection."""

@@ -155,13 +155,14 @@ class Timeline:
             rule, text = str(data.get("rule", "")), str(data.get("message", ""))
             if not rule or data.get("level") not in ("INFO", "ERROR"):
                 continue
-            if text.startswith("not done"):
+            step = data.get("step")
+            if step == "superseded":
                 continue  # Another invocation had a newer report, and decided.
-            kind = "grant" if " gets " in text else "decision"
+            kind = "grant" if step == "grant" else "decision"
             with self._lock:
                 # A sentence is repeated with each report while nothing changes.
                 repeated = self._last.get("rule") == rule and kind == "decision"
-                self._last["rule"] = rule if not text.startswith("settled") else ""
+                self._last["rule"] = rule if step != "settled" else ""
             if not repeated:
                 at = time.monotonic() - (time.time() - _said_at(data, line.wall))
                 term = int(data.get("term", 0))

@@ -172,8 +172,8 @@ def order_not_followed(it: OnCall) -> None:
     lines = it.site.aws.invoke("Operate", {"verb": "history", "cluster": CLUSTER_ID}).result[
         "lines"
     ]
-    ended = next(line["sentence"] for line in lines if " ends: " in line["sentence"])
-    it.arrives("`switchover`", ended.partition(" ends: ")[2])
+    ended = next(line["facts"] for line in lines if "ended_request_id" in line["facts"])
+    it.arrives("`switchover`", ended["reason"])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))
     it.cluster.node(it.standby).wake_entrances()
 

@@ -1,12 +1,14 @@
 """An exported history as values: what each line says of rule, term, nodes, order and evidence.
 
-Nothing is judged here but the form. What a sentence does not say, or says in words that are not
-known here, stays unsaid, and the specification may then choose it.
+This module only checks the form. It reads an entry's `facts`, and the specification may choose any
+value that an entry leaves open. Older releases wrote no `facts`, so for their entries alone, the
+values are extracted from the message, whose wording in those releases can no longer change.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -23,6 +25,9 @@ _GOING = ("shutting-down", "stopping", "stopped", "terminated")
 _RUNS = ("started", "starting")
 _PACEMAKER_RUNS = ("online", "standby", "maintenance", "pending")
 
+_TAG_CHANGES = {"node_removed": TAKEN_OUT, "renamed": RENAMED, "added": ADDED}
+
+# The wording of releases that wrote no `facts`. Do not update it when a message changes.
 _SAYS = {
     "grant": re.compile(r"(?P<who>\S+) gets \S+ \(.*?\) under term (?P<term>\d+): (?P<why>.*)"),
     "R072": re.compile(r"(?P<who>\S+) keeps .*?, so (?P<whom>\S+)'s claim"),
@@ -168,6 +173,8 @@ def _all_objects(lines: Any) -> list[Mapping[str, Any]]:
 def _of_item(item: Mapping[str, Any]) -> Mapping[str, Any]:
     """A line as it lies in the table; its key has time, version, resource, term and kind."""
     plain = {name: next(iter(value.values())) for name, value in item.items()}
+    if "facts" in plain:
+        plain["facts"] = {name: next(iter(v.values())) for name, v in plain["facts"].items()}
     try:
         _, at_ms, version, resource, term, kind = plain["sk"].split("#")
         cluster = plain["pk"].partition("#")[2]
@@ -184,17 +191,18 @@ def _line(number: int, raw: Mapping[str, Any]) -> Line:
         sentence, rule = str(raw["sentence"]), str(raw.get("rule", ""))
         resource, term, kind = str(raw["resource"]), int(raw["term"]), str(raw["kind"])
         version = int(raw.get("version", 0))
-        text = f"{rule}: {sentence}" if rule and sentence else rule or sentence
+        facts = dict(raw["facts"]) if rule and "facts" in raw else None
         evidence = raw.get("evidence")
         evidence = json.loads(evidence) if isinstance(evidence, str) else evidence
         reports = None if evidence is None else _reports(evidence, resource)
+        if facts is None:
+            rule, sentence, says = _read_old_message(kind, rule, sentence)
+        else:
+            sentence = sentence.removeprefix(f"{rule}: ")  # The table has the rule in front.
+            rule = _TAG_CHANGES.get(facts.get("tag_change", ""), rule)
+            says = _read_facts(rule, facts, at_ms) | _read_release(rule, facts, evidence, resource)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise NoHistoryError(f"line {number} is no line of a history: {error!r}") from None
-    rule, _, sentence = text.partition(": ")
-    says = _says(kind, rule, sentence)
-    for tag, pattern in _TAGS.items():
-        if match := pattern.match(text.removeprefix("tags: ")):
-            rule, sentence, says = tag, text, _said(match)
     return Line(
         number=number,
         at_ms=at_ms,
@@ -208,6 +216,48 @@ def _line(number: int, raw: Mapping[str, Any]) -> Line:
         says=says,
         evidence=reports,
     )
+
+
+def _read_facts(rule: str, facts: Mapping[str, Any], at_ms: int) -> dict[str, str]:
+    """Return the parameters of a step, under the names that the specification uses."""
+    says = {
+        "who": facts.get("node"),
+        "whom": facts.get("previous_node") or facts.get("claimant"),
+        "order": facts.get("request_id"),
+        "before": facts.get("previous_resource"),
+    }
+    if rule in ("R020", "cancel") and "ended_request_id" in facts:
+        is_completed = facts.get("request_outcome") == "completed"
+        says = {"order": facts["ended_request_id"], "whom": is_completed and facts["node"]}
+    if rule == "pause":
+        says["minutes"] = str(math.ceil((int(facts["until_ms"]) - at_ms) / 60_000))
+    if rule in ("forget", "break-glass"):
+        return {}  # The specification does not have these steps, or the nodes that they name.
+    return {name: value for name, value in says.items() if value}
+
+
+def _read_release(
+    rule: str, facts: Mapping[str, Any], evidence: Mapping[str, Any] | None, resource: str
+) -> dict[str, str]:
+    """Return how the previous holder must have released the address, if it was healthy.
+
+    Without this value, the specification accepts R061 against any report, since the holder may
+    have been unhealthy.
+    """
+    for node in (evidence or {}).values() if rule == "R061" else ():
+        if node["node"] == facts.get("previous_node") and node.get("healthy"):
+            return {"gave_up": _report(node, resource).gave_up or "does not run it"}
+    return {}
+
+
+def _read_old_message(kind: str, rule: str, sentence: str) -> tuple[str, str, dict[str, str]]:
+    """Return the rule, the message and the parameters of an entry that has no `facts`."""
+    text = f"{rule}: {sentence}" if rule and sentence else rule or sentence
+    for tag, pattern in _TAGS.items():
+        if match := pattern.match(text.removeprefix("tags: ")):
+            return tag, text, _said(match)
+    rule, _, sentence = text.partition(": ")
+    return rule, sentence, _says(kind, rule, sentence)
 
 
 def _says(kind: str, rule: str, sentence: str) -> dict[str, str]:

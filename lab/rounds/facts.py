@@ -5,13 +5,10 @@ Times are `time.monotonic()` seconds; nodes are named as Pacemaker names them, "
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 
 from lab.embedded.ways import Mute
 from lab.rounds.plan import KINDS, Kind, Plan
-
-_RESUMED = re.compile(r"the move of \S+ \(\S+\) to (\S+) \(term ")
 
 
 @dataclass(frozen=True)
@@ -77,12 +74,7 @@ class Line:
     term: int
     rule: str
     sentence: str
-
-    @property
-    def node(self) -> str:
-        """Whom a grant is for: its sentence begins with the name, that of a resumed move has it."""
-        resumed = _RESUMED.match(self.sentence)
-        return resumed[1] if resumed else self.sentence.partition(" ")[0]
+    node: str
 
 
 @dataclass(frozen=True)

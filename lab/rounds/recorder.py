@@ -179,4 +179,5 @@ def _list(title: str, names: Sequence[str]) -> list[str]:
 def _line(line: dict[str, Any]) -> Line:
     wall = datetime.fromisoformat(line["at"]).timestamp()
     at = time.monotonic() - (time.time() - wall)
-    return Line(at, line["kind"], int(line["term"]), line["rule"], line["sentence"])
+    node = line["facts"].get("node", "")
+    return Line(at, line["kind"], int(line["term"]), line["rule"], line["sentence"], node)

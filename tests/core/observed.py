@@ -91,7 +91,8 @@ def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
 
 def refused(answer: Item) -> str:
     """Why an operator's request was refused."""
-    assert answer == {"outcome": "refused", "sentence": answer["sentence"]}
+    assert answer["outcome"] == "refused"
+    assert answer.keys() - {"reason"} == {"outcome", "reason_code", "sentence"}
     return str(answer["sentence"])
 
 

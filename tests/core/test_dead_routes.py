@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.route_tables import carried
+from eip_arbiter.decision.route_targets import describe_location
 
 
 @pytest.mark.parametrize(
@@ -20,3 +21,17 @@ def test_an_address_is_in_use_only_while_a_route_works(states: list[str], places
     ]
     (found,) = carried(tables)
     assert found.address().places_beside(()) == places
+
+
+def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None:
+    tags = [{"Key": "eip-arbiter:route:10.99.0.10/32", "Value": "web"}]
+    route = {"DestinationCidrBlock": "10.99.0.10/32"}
+    routes = [[{**route, "NetworkInterfaceId": "eni-1"}], [], [{**route, "GatewayId": "vgw-1"}]]
+    tables: list[Any] = [
+        {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": each}
+        for number, each in enumerate(routes)
+    ]
+    (found,) = carried(tables)
+    assert found.address().places_beside(()) == {"eni-1", "vgw-1"}
+    location = describe_location(found.address().interface_id or "")
+    assert location == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"

@@ -138,7 +138,7 @@ def test_the_doctor_is_told_who_reaches_the_address(
     ec2: Any, cluster: Cluster, routes: Ec2Routes
 ) -> None:
     def said() -> tuple[str, bool]:
-        (found,) = routes.reached(cluster.id).items()
+        (found,) = routes.reached(cluster.id)
         return found
 
     first, second, third = sorted(tables(cluster))

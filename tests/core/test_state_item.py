@@ -6,7 +6,8 @@ import json
 from pathlib import Path
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Order
+from eip_arbiter.decision.history import HistoryFacts, RequestOutcome, TagChange
+from eip_arbiter.decision.snapshot import Address, Ec2Evidence, HistoryEntry, Order
 
 SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
 
@@ -30,3 +31,27 @@ def test_it_is_written_as_it_was_but_for_what_is_gone() -> None:
     written = shape.from_snapshot(snapshot)
     assert written == {name: item[name] for name in written}
     assert {str(line.version): shape.from_line(line) for line in snapshot.waiting} == item["x"]
+
+
+def test_history_entry_of_an_older_release_is_read_without_rule_and_facts() -> None:
+    item = json.loads(SAMPLE)
+    (stored,) = item["x"].values()
+    (entry,) = shape.to_snapshot("web", item).waiting
+    assert (entry.rule, entry.facts, entry.text) == ("", HistoryFacts(), stored["s"])
+
+
+def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
+    facts = HistoryFacts(
+        "n2", "n1", "n3", "ops-2", "ops-1", RequestOutcome.REPLACED, "alice", 5,
+        TagChange.RENAMED, "vip", "why"
+    )  # fmt: skip
+    entry = HistoryEntry(
+        "web", 3, "eip", 1, 2, "note", "failover: any: text", "{}", "failover", facts
+    )
+    item = json.loads(SAMPLE) | {"x": {"3": shape.from_line(entry)}}
+    assert shape.to_snapshot("web", item).waiting == (entry,)
+
+
+def test_history_facts_of_a_newer_release_are_ignored() -> None:
+    stored = {"node": "n2", "request_outcome": "superseded", "zone": "a"}
+    assert HistoryFacts.from_json(stored) == HistoryFacts(node="n2")

@@ -89,8 +89,8 @@ class FakeEc2:
     def instances(self) -> dict[str, tuple[str, Node]]:
         return {}
 
-    def reached(self, _cluster_id: str) -> dict[str, bool]:
-        return {"the whole Internet reaches it": True}
+    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
+        return [("the whole Internet reaches it", True)]
 
     def surveyed(self) -> Surveyed:
         return Surveyed(

@@ -9,11 +9,7 @@ from collections.abc import Sequence
 from math import inf
 from typing import Any
 
-import builders
 import pytest
-from eip_arbiter.decision import decide
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Phase
 from needs import needed
 
 from lab.embedded.ways import Mute
@@ -44,7 +40,7 @@ def move(at: float, source: str, target: str, **more: Any) -> Move:
 
 
 def grant(at: float, term: int, node: str, rule: str = "R070") -> Line:
-    return Line(BEGAN + at, "grant", term, rule, f"{node} gets 203.0.113.1 (eip)")
+    return Line(BEGAN + at, "grant", term, rule, f"{node} gets 203.0.113.1 (eip)", node)
 
 
 def told(version: int, term: int, node: str, rule: str = "R070") -> dict[str, Any]:
@@ -455,13 +451,9 @@ def test_a_round_that_went_wrong_is_complained_about(invariant: str, facts: Fact
     assert invariant in {violation.partition(":")[0] for violation in judge(facts)}
 
 
-def test_a_resumed_move_is_the_grant_of_whom_its_sentence_names() -> None:
-    stuck = builders.address(holder=builders.N2, phase=Phase.MOVING, deadline_ms=builders.NOW)
-    said = decide(builders.snapshot(at=stuck), "eip", Policy(), builders.NOW + 1)
-    assert said.rule == "R031"
-    assert Line(BEGAN, "grant", 7, "R070", said.sentence).node == "n2"
-    resumed = dataclasses.replace(grant(3.5, 5, "n2"), sentence=said.sentence)
-    assert list(judge(takeover(POWER_LOSS, lines=(resumed,)))) == []
+def test_grant_is_attributed_by_its_node_field_and_not_by_its_message() -> None:
+    reworded = dataclasses.replace(grant(3.5, 5, "n2"), sentence="n1 lost the address")
+    assert list(judge(takeover(POWER_LOSS, lines=(reworded,)))) == []
 
 
 def test_who_lost_its_way_to_aws_by_a_move_is_excused_for_as_long_as_it_was_gone() -> None:

@@ -86,7 +86,8 @@ class FakeTools:
         """Return a copy of the CIB, with the forecast for the cluster's state at this moment."""
         node = self._node
         root = ET.fromstring(self._ask("cibadmin", "--query"))  # noqa: S314 - the fake's own
-        chances = {name: Chance(node.could_run(name)) for name in settings.resources}
+        codes = {name: node.find_obstacle(name) for name in settings.resources}
+        chances = {name: Chance(code is None, reason_code=code) for name, code in codes.items()}
 
         def forecast(_holders: Mapping[str, str]) -> dict[str, Chance]:
             # The real forecast needs these tools too, and fails if one of them does.

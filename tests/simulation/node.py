@@ -7,6 +7,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from eip_contract.reason_code import ReasonCode
 from greenlet import getcurrent
 
 from simulation.agent import AgentProcess
@@ -218,13 +219,27 @@ class Node:
 
     def could_run(self, resource: str) -> bool:
         """What Pacemaker's scheduler says: whether its group would run here without other nodes."""
+        return self.find_obstacle(resource) is None
+
+    def find_obstacle(self, resource: str) -> ReasonCode | None:
+        """Return why the resource's group could not run on this node, or None if it could."""
         configuration = self.cluster.configuration
-        return resource in self.peer.resources and all(
-            (configuration.manages(each) or self.peer.resources[each].role == "Started")
-            and not configuration.forbids(each, self.name)
-            and (each, self.name) not in self.peer.side.cib.failures
-            for each in configuration.group or [resource]
-        )
+        if resource not in self.peer.resources:
+            return ReasonCode.RESOURCE_MISSING
+        for each in configuration.group or [resource]:
+            is_started = self.peer.resources[each].role == "Started"
+            obstacles = {
+                ReasonCode.RESOURCE_MISSING: each in configuration.absent,
+                ReasonCode.NODE_STANDBY: configuration.standby[self.name] > 0,
+                ReasonCode.NODE_UNHEALTHY: configuration.keeps_off(self.name),
+                ReasonCode.RESOURCE_DISABLED: each in configuration.disabled,
+                ReasonCode.RESOURCE_UNMANAGED: not (configuration.manages(each) or is_started),
+                ReasonCode.RESOURCE_FAILED: (each, self.name) in self.peer.side.cib.failures,
+                ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name),
+            }
+            if code := next((code for code, applies in obstacles.items() if applies), None):
+                return code
+        return None
 
     def crm_attribute(self, _arguments: list[str]) -> tuple[int, str]:
         """Take this node out of standby mode; return the exit status and output."""

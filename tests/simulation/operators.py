@@ -33,7 +33,7 @@ def answer_is_true(
     snapshot = invocation.store.read(payload["cluster"])
     waiting = snapshot.waiting if snapshot else ()
     lines = [*waiting, *reversed(list(invocation.store.history.values()))]
-    if any(f"by {payload['by']}" in line.sentence for line in lines):
+    if any(line.facts.by == payload["by"] for line in lines):
         return None
     return f"{verb} was answered with {outcome!r}, and the history has no line of its author"
 
@@ -94,17 +94,20 @@ def i9_orders(watch: Watch, order: Order, given_at: float, has_ip: bool) -> str 
 
 def i9_orders_end(watch: Watch) -> str | None:
     """Each order ends, and the history says why."""
-    told = " ".join(entry.sentence for entry in watch.world.region.store.history.values())
-    lost = [order for order in watch.orders_taken if f"order {order} ends: " not in told]
+    facts = (entry.facts for entry in watch.world.region.store.history.values())
+    ended = {each.ended_request_id for each in facts if each.request_outcome and each.reason}
+    lost = [order for order in watch.orders_taken if order not in ended]
     return f"nothing says what became of {lost}" if lost else None
 
 
 def orders_are_on_record(watch: Watch) -> str | None:
     """Each order that ever stood is in the history with its author, whatever its operator heard."""
     history = watch.world.region.store.history.values()
-    told = " ".join(entry.sentence for entry in history)
+    authors = {(entry.facts.request_id, entry.facts.by) for entry in history}
     for order_id in watch.orders_taken:
-        if f"by op-{order_id.removesuffix('-back')})" not in told:
+        # The arbiter itself requests the way back, on behalf of the original request's author.
+        original = order_id.removesuffix("-back")
+        if (original, f"op-{original}") not in authors:
             return f"order {order_id} stood, and the history does not say who gave it"
     return None
 

@@ -69,24 +69,24 @@ def order_stands_until_it_expires() -> list[Patch]:
 @mutant
 def refused_after_it_was_written() -> list[Patch]:
     """A write whose reply was lost is told as a refusal, though it stands."""
-    original = verbs._write  # noqa: SLF001
+    original = verbs._accept  # noqa: SLF001
 
     def write(*arguments: Any) -> Any:
         original(*arguments)
         raise RefusedError("the state changed meanwhile and nothing was done")
 
-    return [(verbs, "_write", write)]
+    return [(verbs, "_accept", write)]
 
 
 @mutant
 def author_is_forgotten() -> list[Patch]:
     """The history's line of an order does not say who gave it."""
-    original = verbs._write  # noqa: SLF001
+    original = verbs._accept  # noqa: SLF001
 
-    def write(arbiter: Arbiter, case: Case, order: Any, line: str) -> Any:
-        return original(arbiter, case, order, line.split(" (by ", maxsplit=1)[0])
+    def accept(arbiter: Arbiter, action: str, wish: Any, order: Any) -> Any:
+        return original(arbiter, action, dataclasses.replace(wish, author="", by=""), order)
 
-    return [(verbs, "_write", write)]
+    return [(verbs, "_accept", accept)]
 
 
 @mutant

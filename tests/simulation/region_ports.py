@@ -215,9 +215,9 @@ class Preflight(CountedEc2):
         """As the shipped kind."""
         return any_id.startswith("eip")
 
-    def reached(self, _cluster_id: str) -> dict[str, bool]:
+    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
         """As the shipped kind: the whole Internet reaches them."""
-        return {}
+        return []
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """The tagged addresses, and where they are."""

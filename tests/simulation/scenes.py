@@ -117,9 +117,7 @@ def split_brain(seed: int) -> None:
     stage.cut()
     stage.unserved(20)
     history = stage.world.region.store.history.values()
-    assert sum("split-brain" in line.sentence for line in history) <= 1, (
-        "the history repeats itself"
-    )
+    assert sum(line.rule in ("R072", "R999") for line in history) <= 1, "the history repeats itself"
 
 
 @shows("any_report_is_an_answer")

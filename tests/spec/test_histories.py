@@ -7,11 +7,13 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_contract.state_item import to_attribute
 from needs import needed
 from simulation import mutants
 from simulation.setup import make_setup
@@ -36,7 +38,10 @@ def simulated(seed: int) -> list[Raw]:
     world = World(make_setup(seed))
     world.run()
     entries = sorted(world.region.store.history.values(), key=lambda entry: entry.at_ms)
-    return [{name: getattr(entry, name) for name in entry.__slots__} for entry in entries]
+    return [
+        {**asdict(entry), "sentence": entry.text, "facts": entry.facts.to_json()}
+        for entry in entries
+    ]
 
 
 def line(second: float, term: int, rule: str, sentence: str, **more: Any) -> Raw:
@@ -150,7 +155,9 @@ def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:
                 "S": f"history#{raw['at_ms']:013}#{raw['version']:010}"
                 f"#{raw['resource']}#{raw['term']}#{raw['kind']}"
             },
-            "sentence": {"S": raw["sentence"]},
+            "rule": {"S": raw["rule"]},
+            "facts": to_attribute(raw["facts"]),
+            "sentence": {"S": f"{raw['rule']}: {raw['sentence']}"},
             "evidence": {"S": raw["evidence"]},
             "ttl": {"N": "1"},
         }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from typing import Any
 
@@ -212,7 +211,7 @@ def break_glass(context: Context, /, target: str, **asked: Any) -> None:
     context.tell("2. Within a minute, where you have EC2's permissions:")
     click.echo(answer["ec2"])
     if answer["afterwards"]:
-        left = shlex.split(answer["afterwards"])[-1]
+        left = answer.get("previous_node", "the previous node")
         context.tell(f"3. Later, to allow the service on {left} again:")
         click.echo(answer["afterwards"])
 

@@ -14,7 +14,7 @@ from eip_arbiter_cli import options as takes
 from eip_arbiter_cli import tables
 from eip_arbiter_cli.exits import CommandError, Exit
 from eip_arbiter_cli.options import Context, common
-from eip_arbiter_cli.remote import ControlPlane, who
+from eip_arbiter_cli.remote import ControlPlane, ForceRequiredError, who
 
 _WAIT_SECONDS = 620
 """A little longer than an order stands, so that its end is seen."""
@@ -23,6 +23,7 @@ _CALM_SECONDS = 15.0
 _GOOD_LOOKS = 3
 """In a row: right after a move, the nodes still say what their schedulers said before it."""
 _MOST_FAILURES = 10
+_NOTHING_SHOWN = object()
 _EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
 
 Json = Mapping[str, Any]
@@ -101,20 +102,22 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) ->
 def _order(context: Context, verb: str, options: Json) -> Exit:
     wanted, was_ok = _confirmed(context, verb, options)
     wanted["request_id"] = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
-    began, said, failures = time.monotonic(), "", 0
+    began, failures = time.monotonic(), 0
+    shown: object = _NOTHING_SHOWN
     answer = context.plane.ask(verb, wait_seconds=0, **wanted)
     seconds = options["timeout"] if options["wait"] else 0
     while answer["outcome"] == "accepted" and (passed := time.monotonic() - began) < seconds:
-        if answer["sentence"] != said:
-            said = answer["sentence"]
-            context.tell(f"{passed:4.0f} s  {said}")
+        if answer.get("progress") != shown:
+            shown = answer.get("progress")
+            context.tell(f"{passed:4.0f} s  {answer['sentence']}")
         try:
             answer = context.plane.ask(verb, wait_seconds=1, **wanted)
         except CommandError as error:
             # The order stands whether we see it or not.
             if (failures := failures + 1) > _MOST_FAILURES:
                 raise CommandError(f"order {context.order}: {error}", Exit.UNKNOWN) from error
-            answer = {**answer, "sentence": f"nothing is seen of the order: {error}"}
+            sentence = f"nothing is seen of the order: {error}"
+            answer = {**answer, "progress": None, "sentence": sentence}
             time.sleep(1.0)
     if answer["outcome"] == "accepted":
         stands = f"order {context.order} still stands: {answer['sentence']}"
@@ -168,17 +171,20 @@ def _confirmed(context: Context, verb: str, options: Json) -> tuple[dict[str, An
 
 def _rehearse(
     plane: ControlPlane, verb: str, wanted: Json, *, force: bool
-) -> tuple[dict[str, Any], str]:
+) -> tuple[dict[str, Any], str | None]:
     """What the order would do, and what speaks against it where it is forced."""
     try:
-        return plane.ask(verb, dry_run=True, **wanted), ""
+        return plane.ask(verb, dry_run=True, **wanted), None
     except CommandError as refused:
         if not force or refused.status is not Exit.REFUSED:
             raise
-        return plane.ask(verb, dry_run=True, force=True, **wanted), str(refused)
+        reason = refused.reason if isinstance(refused, ForceRequiredError) else str(refused)
+        return plane.ask(verb, dry_run=True, force=True, **wanted), reason
 
 
-def _show_plan(context: Context, before: Json, address: Json, would: Json, warning: str) -> None:
+def _show_plan(
+    context: Context, before: Json, address: Json, would: Json, warning: str | None
+) -> None:
     """What is true now and what would happen, above the question."""
     context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
     for problem in (each for each in before["problems"] if not each["cause"]):
@@ -186,10 +192,9 @@ def _show_plan(context: Context, before: Json, address: Json, would: Json, warni
         context.tell(said, tables.COLOURS.get(problem["severity"], ""))
     since = f", for {tables.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
     context.tell(f"Now: {tables.named(address)} is on {address['holder'] or 'no node'}{since}.")
-    context.tell(f"Then: {would['sentence'].partition('; nothing was done')[0]}.")
-    if warning:
-        reason = warning.partition("; `--force`")[0]
-        context.tell(f"Forced, although {reason}.", tables.COLOURS["down"])
+    context.tell(f"Then: {would.get('plan', would['sentence'])}.")
+    if warning is not None:
+        context.tell(f"Forced, although {warning}.", tables.COLOURS["down"])
     if address["state"] != "critical":
         context.tell("Open TCP connections to the address will break.")
 

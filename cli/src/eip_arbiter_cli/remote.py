@@ -179,24 +179,30 @@ class ControlPlane:
             if answer.get("outcome") != "unknown" or not left:
                 break
             time.sleep(_PAUSE_SECONDS)
-        sentence = str(answer.get("sentence", answer)).replace("`force`", "`--force`")
+        sentence = str(answer.get("sentence", answer))
         if answer.get("outcome") == "refused":
-            raise CommandError(self._with_clusters(sentence), Exit.REFUSED)
+            code = answer.get("reason_code")
+            if code == "force_required":
+                effect = "moves it all the same" if verb == "move" else "tries to overcome that"
+                raise ForceRequiredError(answer["reason"], f"`--force` {effect}")
+            if code == "dry_run_inconclusive":
+                hint = "nothing was done. Try again, or use `--force`"
+                raise ForceRequiredError(answer["reason"], hint)
+            if code == "unknown_cluster":
+                sentence = self._suggest_clusters(fields["cluster"]) or sentence
+            raise CommandError(sentence, Exit.REFUSED)
         if answer.get("outcome") == "unknown":
             raise CommandError(sentence, Exit.UNKNOWN)
         return answer
 
-    def _with_clusters(self, refusal: str) -> str:
-        """The refusal; that of a cluster which is not known names those that are."""
-        what, is_unknown, _ = refusal.partition(" is known: none of its nodes has reported")
-        if not is_unknown:
-            return refusal
+    def _suggest_clusters(self, unknown: str) -> str | None:
+        """Return an error message that lists the known clusters, or None if there are none."""
         try:
             known = self.ask("list", limit=MOST_NAMED)
         except CommandError:
-            return refusal
+            return None
         are = "is" if len(known["clusters"]) == 1 else "are"
-        return f"{what}; there {are}: {named(known)}" if known["clusters"] else refusal
+        return f"no cluster {unknown!r}; there {are}: {named(known)}" if known["clusters"] else None
 
     def _invoke(self, verb: str, payload: Mapping[str, Any]) -> dict[str, Any]:
         function = self.outputs["OperateFunction"]
@@ -218,6 +224,18 @@ def named(known: Mapping[str, Any]) -> str:
     """The clusters that `list` answered, by name, and how many it left out."""
     names = ", ".join(cluster["cluster"] for cluster in known["clusters"])
     return f"{names} and {known['left_out']} more" if known["left_out"] else names
+
+
+class ForceRequiredError(CommandError):
+    """The arbiter refused a request, and `--force` would override the refusal.
+
+    Attributes:
+        reason: The arbiter's explanation, for display.
+    """
+
+    def __init__(self, reason: str, hint: str) -> None:
+        super().__init__(f"{reason}; {hint}", Exit.REFUSED)
+        self.reason = reason
 
 
 class NoStackError(CommandError):
@@ -253,6 +271,7 @@ def told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
 
 def _of_aws(error: ClientError) -> CommandError:
     code, said = error.response["Error"]["Code"], error.response["Error"].get("Message", "")
+    # CloudFormation has no error code for a missing stack, so only its message identifies the case.
     if code == "ValidationError" and "does not exist" in said:
         return NoStackError(said, Exit.USAGE)
     if code in {"AccessDenied", "AccessDeniedException"}:

@@ -86,7 +86,7 @@ def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[Render
         follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "down"]
         parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
         # A line that the terminal breaks by itself is pasted as one.
-        is_typed = each["command"].split()[1] == typed
+        is_typed = each.get("action") == typed
         todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Type: {each['command']}"
         parts.append(Segments([Segment(f"  {todo}\n\n")]))
     return parts

@@ -5,7 +5,7 @@ For those who only look: no rule decides by any of it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -92,5 +92,5 @@ class Preflight(Protocol):
     ) -> str | None:
         """Make a dry run; see `FloatingIps.dry_run`."""
 
-    def reached(self, cluster_id: str) -> Mapping[str, bool]:
+    def reached(self, cluster_id: str) -> Sequence[tuple[str, bool]]:
         """Who reaches the addresses by routes, in sentences, each with whether that is fine."""

@@ -43,6 +43,7 @@ class Problem:
         patience_ms: people are told once it has lasted so long: a reboot takes less.
         cause: the key of the problem that this one follows from. People hear only of that one.
         silenced_until_ms: until then nobody is told; 0 unless it is silenced.
+        is_unconfirmed: no node is reporting, so the outage may only be a loss of contact with AWS.
     """
 
     cluster: str
@@ -57,6 +58,7 @@ class Problem:
     patience_ms: int = 100_000
     cause: str = ""
     silenced_until_ms: int = 0
+    is_unconfirmed: bool = False
 
     @property
     def key(self) -> str:
@@ -73,6 +75,7 @@ class Problem:
         own = ("key", "kind", "about", "severity", "sentence", "why", "command", "since_ms")
         return {
             **{name: getattr(self, name) for name in own},
+            "action": self.request["verb"],
             "runbook": RUNBOOK[self.kind],
             "cause": self.cause or None,
             "silenced_until_ms": self.silenced_until_ms or None,

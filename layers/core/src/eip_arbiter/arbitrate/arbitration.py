@@ -22,7 +22,7 @@ from eip_arbiter.arbitrate.settling import Settler
 from eip_arbiter.decision import decide, members, votes
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.outcome import Change, Decision, Keep, Note, Resume
+from eip_arbiter.decision.outcome import Change, Decision, Grant, Keep, Note, Resume
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import AHEAD_SECONDS, Address, Node, Order, Phase, Snapshot
 from eip_arbiter.decision.transition import apply, ordered
@@ -42,6 +42,9 @@ from eip_arbiter.ports import (
 SIDE_BY_SIDE = 60
 """So many reports may overtake one that goes by the other way: an urgent one goes by both, and at
 the cadence of a claim this is what 15 s bring."""
+
+_STEPS = {Grant: "grant", Note: "note", Resume: "resume"}
+"""The log field `step` of each kind of change."""
 
 
 @dataclass(frozen=True)
@@ -228,11 +231,11 @@ class Arbiter:
         if count is None:
             return snapshot
         said = count.sentence
-        line = narrating.line(snapshot, None, now, "vote", said) if said else None
+        line = narrating.line(snapshot, None, now, "vote", said) if said is not None else None
         outcome = self.store.vote(snapshot, count, line)
         if not isinstance(outcome, Committed):
             return snapshot
-        if said:
+        if said is not None:
             self.telemetry.decided("vote", said, cluster=snapshot.cluster_id)
         return self.outbox.tell(outcome.snapshot, outcome.snapshot.waiting)
 
@@ -279,7 +282,10 @@ class Arbiter:
         facts = narrating.fields(snapshot, after)
         if not isinstance(outcome, Committed):
             self.telemetry.kept(
-                change.rule, f"not done, a newer report is there: {change.sentence}", **facts
+                change.rule,
+                f"not done, a newer report is there: {change.sentence}",
+                step="superseded",
+                **facts,
             )
             return snapshot
         if is_quiet:
@@ -288,7 +294,7 @@ class Arbiter:
                 change.rule, f"{change.sentence} (answers: {told or 'none'})", **facts
             )
             return outcome.snapshot
-        self.telemetry.decided(change.rule, change.sentence, **facts)
+        self.telemetry.decided(change.rule, change.sentence, step=_STEPS[type(change)], **facts)
         if not isinstance(change, Note):
             return self.settler.settle(
                 outcome.snapshot,

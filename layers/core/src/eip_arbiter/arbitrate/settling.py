@@ -79,6 +79,7 @@ class Settler:
         self.telemetry.decided(
             address.rule,
             f"settled: {narrating.where(snapshot, settled)} under term {settled.term}",
+            step="settled",
             **narrating.fields(snapshot, settled),
         )
         if placed.called and settled.association_id != address.association_id:

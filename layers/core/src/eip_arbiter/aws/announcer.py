@@ -61,14 +61,14 @@ class BusAndTopic:
         try:
             answer = self._events.put_events(Entries=[entry])
             (taken,) = answer["Entries"]
-            failure = f"{taken.get('ErrorCode', '')} {taken.get('ErrorMessage', '')}".strip()
-            is_taken = not failure
+            is_taken = not taken.get("ErrorCode")
+            failure = None if is_taken else f"{taken['ErrorCode']} {taken.get('ErrorMessage', '')}"
             if is_taken and not detail.get("quiet"):
                 subject, text = detail["sentence"][:LONGEST_SUBJECT], mail(kind, detail, settings)
                 self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
         except (ClientError, BotoCoreError) as error:
             failure = str(error)
-        if failure:
+        if failure is not None:
             self._telemetry.count("EventsLost", cluster_id or settings.stack_name)
             said = f"{kind!r} was not sent: {failure}"
             self._telemetry.failed(said, cluster=cluster_id, event_detail=detail)

@@ -62,6 +62,7 @@ _PROBLEM = Codec(
     patience_ms="patience_ms",
     cause=Key("cause", always=True),
     silenced_until_ms="silenced_until_ms",
+    is_unconfirmed="unconfirmed",
 )
 _ALERT_STATE = Codec(
     Episode,

@@ -14,7 +14,7 @@ from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory, to_seen
 from eip_arbiter.aws.state_table import Written, answered, plain
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
-from eip_arbiter.fleet.clusters import NO_STATE, Read
+from eip_arbiter.fleet.clusters import Read
 from eip_arbiter.ports import StoreUnansweredError
 
 CLUSTERS_PER_READ = 50
@@ -111,7 +111,7 @@ def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
 def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> Read:
     item = by_sort_key.get(key.STATE_SORT_KEY)
     if item is None:
-        return Read(cluster_id, why=NO_STATE)
+        return Read(cluster_id, why="the table has no state of it", is_missing=True)
     try:
         snapshot = shape.to_snapshot(cluster_id, plain(item))
         return Read(cluster_id, snapshot, to_seen(plain(by_sort_key.get(key.WATCH_SORT_KEY, {}))))

@@ -145,9 +145,9 @@ class Ec2Addresses:
             for cluster, found in of_cluster.items()
         }
 
-    def reached(self, cluster_id: str) -> dict[str, bool]:  # noqa: ARG002 - as `Kind`
+    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002 - as `Kind`
         """Nothing: the whole Internet reaches an Elastic IP."""
-        return {}
+        return []
 
 
 def public_ip(described: Mapping[str, Any]) -> str:

@@ -30,7 +30,7 @@ class Kind(FloatingIps, Protocol):
     def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
         """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
 
-    def reached(self, cluster_id: str) -> dict[str, bool]:
+    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
         """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
 
 
@@ -93,9 +93,9 @@ class Kinds:
             raise next(iter(failed.values()))
         return Surveyed(clusters, {kind: str(error) for kind, error in failed.items()})
 
-    def reached(self, cluster_id: str) -> dict[str, bool]:
+    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
         """As `Kind`, of all kinds together."""
-        return dict(each for kind in self._kinds for each in kind.reached(cluster_id).items())
+        return [each for kind in self._kinds for each in kind.reached(cluster_id)]
 
     def _of(self, any_id: str) -> Kind:
         for kind in self._kinds:

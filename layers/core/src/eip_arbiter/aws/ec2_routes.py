@@ -138,7 +138,7 @@ class Ec2Routes:
             found[each.place.cluster] = Tagged((*before.addresses, address), places)
         return found
 
-    def reached(self, cluster_id: str) -> dict[str, bool]:
+    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
         """Which subnets reach the cluster's addresses: one DescribeRouteTables for each VPC."""
         of_cluster = [
             each
@@ -147,7 +147,7 @@ class Ec2Routes:
         ]
         vpcs = {table["VpcId"] for each in of_cluster for table in each.tables}
         tables = {vpc: _described(self._client, "vpc-id", vpc) for vpc in vpcs}
-        return dict(reach(each, tables[each.tables[0]["VpcId"]]) for each in of_cluster)
+        return [reach(each, tables[each.tables[0]["VpcId"]]) for each in of_cluster]
 
     def _seen(self, place: Place) -> list[RouteTableTypeDef]:
         return _described(self._looks, "route-table-id", *place.tables)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from eip_arbiter.aws.route_tags import DECLARED, Declared, declared
 from eip_arbiter.aws.tags import TAG_STACK, wrong_stack
+from eip_arbiter.decision.route_targets import build_location_id
 from eip_arbiter.decision.snapshot import Address
 from eip_arbiter.ports import Association
 
@@ -97,13 +98,12 @@ def carried(tables: Iterable[RouteTableTypeDef]) -> Iterator[Carried]:
 def where(place: Place, tables: Collection[RouteTableTypeDef]) -> Association | None:
     """Where an address is: at the interface that every table leads to.
 
-    Where they differ it is nowhere as a whole; then `interface_id` says what each does, in words.
+    Where they differ it is nowhere as a whole; then `interface_id` is a composite ID.
     """
     targets = {table["RouteTableId"]: target(table, place.destination) for table in tables}
-    different = set(targets.values())
-    if different <= {""}:
+    if not any(targets.values()):
         return None
-    interface_id = different.pop() if len(different) == 1 else _in_words(targets)
+    interface_id = build_location_id(targets)
     return Association(f"{place}@{interface_id}", interface_id, "")
 
 
@@ -112,7 +112,7 @@ def target(table: RouteTableTypeDef, destination: str) -> str:
     route = _route(table, destination)
     if route is None:
         return ""
-    return route.get("NetworkInterfaceId") or route.get("GatewayId") or "something else"
+    return route.get("NetworkInterfaceId") or route.get("GatewayId") or "another-target"
 
 
 def reach(address: Carried, of_vpc: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
@@ -147,10 +147,6 @@ def _route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
 def _is_dead(table: RouteTableTypeDef, place: Place) -> bool:
     route = _route(table, place.destination)
     return route is not None and route.get("State") == "blackhole"
-
-
-def _in_words(targets: Mapping[str, str]) -> str:
-    return ", ".join(f"{to or 'nowhere'} by {table}" for table, to in sorted(targets.items()))
 
 
 def _in_range(destination: str, table: RouteTableTypeDef) -> str:

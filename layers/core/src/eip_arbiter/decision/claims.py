@@ -8,6 +8,7 @@ so a holder that says it counts as silent from then on.
 from __future__ import annotations
 
 from eip_arbiter.decision.policy import FRESH_FACTOR, FRESH_SLACK_MS, LATE_MS
+from eip_arbiter.decision.route_targets import describe_location
 from eip_arbiter.decision.snapshot import GOING_INSTANCE, Address, Node, Phase, Snapshot
 from eip_arbiter.decision.words import quoted
 
@@ -168,7 +169,8 @@ def in_use(snapshot: Snapshot, address: Address, now_ms: int) -> str | None:
     heard = (node for node in snapshot.nodes.values() if node.report)
     if (waits or address.foreign) and address.places_beside(heard):
         why = "is outside this cluster" if address.foreign else "has yet to report"
-        return f"may not take {address.public_ip} from {address.interface_id}, which {why}"
+        location = describe_location(address.interface_id or "")
+        return f"may not take {address.public_ip} from {location}, which {why}"
     return None
 
 

@@ -5,7 +5,7 @@ An order moves nothing by itself. Where it fails, the other rules bring the addr
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from eip_contract.answer import NO
 
@@ -19,7 +19,8 @@ UNSEEN_MS = 20_000
 """An agent reads the state each 5 s, and reports an order as soon as it has read it."""
 
 
-class RequestEnd(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class RequestEnd:
     """The end of a failover request.
 
     Attributes:

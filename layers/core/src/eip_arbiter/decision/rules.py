@@ -74,7 +74,7 @@ def r020_order(case: Case) -> Decision | None:
         return None
     claim = reports_of(case.snapshot, [order.target])
     if ended := orders.ended(case, order):
-        outcome, reason = ended
+        outcome, reason = ended.outcome, ended.reason
         back = None if outcome is RequestOutcome.COMPLETED else orders.way_back(case, order)
         if back:
             reason += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"

@@ -18,6 +18,7 @@ from eip_contract.vote import REFUSED, Ballot, Vote
 from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
+from eip_arbiter.decision.route_targets import list_targets
 
 ELASTIC_IP = "elastic-ip"
 
@@ -202,9 +203,8 @@ class Address:
     advice: str = field(default="", compare=False)
 
     def places_beside(self, nodes: Iterable[Node]) -> set[str]:
-        """Where EC2 has it other than on these nodes. Routes that differ read `X by TABLE, ...`."""
-        places = {each.partition(" by ")[0] for each in (self.interface_id or "").split(", ")}
-        return places - {"", "nowhere", *(node.interface_id for node in nodes)}
+        """Return the targets that EC2 has for this IP, except the interfaces of these nodes."""
+        return list_targets(self.interface_id or "") - {node.interface_id for node in nodes}
 
     @property
     def is_denied(self) -> bool:

@@ -29,10 +29,10 @@ TRIAL_MS = 15_000
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """The answers by instance id; `sentence` is empty unless they are news for the history."""
+    """The answers by instance id; `sentence` is None unless they are news for the history."""
 
     votes: Mapping[str, Vote]
-    sentence: str
+    sentence: str | None
     rested_on: tuple[ReportSeen, ...]
 
 
@@ -65,14 +65,14 @@ def count(snapshot: Snapshot, policy: Policy, now_ms: int) -> Count | None:
     rested_on = reports_of(snapshot, {snapshot.voter, case.address.holder or ""})
     if voter in alone and vote and vote.is_for(voter.ballot) and _stands(case, voter):
         word = RECALLED if _is_to_yield(case, voter, vote, asking) else _term(case, voter)
-        news = f"{voter.name} {_SAID[word]}" if word != vote.word else ""
+        news = f"{voter.name} {_SAID[word]}" if word != vote.word else None
         vote = vote._replace(word=word)
     else:
         has_it = case.holder.interface_id if case.holder else case.address.interface_id
         asking.sort(key=lambda node: (node.ballot.turn, node.interface_id != has_it))
         voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
         if voter is None:
-            return Count({}, "", rested_on) if snapshot.votes else None
+            return Count({}, None, rested_on) if snapshot.votes else None
         vote = Vote(_term(case, voter), voter.ballot.ring, voter.ballot.turn, now_ms)
         news = f"{voter.name} gets the third vote: {why}"
     refused = {n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.turn) for n in asking}

@@ -17,17 +17,20 @@ from eip_arbiter.problem import DOWN, SEVERITIES, Problem, typed
 
 READING_MS = 6_000
 """No further clusters are read later than this: the function's time is over soon."""
-NO_STATE = "the table has no state of it"
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """What the table has of a cluster, or `why` it cannot be read."""
+    """What the table has of a cluster, or `why` it cannot be read.
+
+    `is_missing` means that the read succeeded, but the table has no state item for the cluster.
+    """
 
     cluster_id: str
     snapshot: Snapshot | None = None
     seen: Seen = Seen()  # noqa: RUF009 - it is frozen
     why: str = ""
+    is_missing: bool = False
 
 
 class FleetReader(Protocol):

@@ -27,7 +27,6 @@ SOON_MS = 20_000
 """Longer than a failover takes."""
 AT_WORK_MS = 120_000
 """Longer than Pacemaker takes to stop a service and start it elsewhere, as a rule."""
-NO_WORD = "DOWN or cut off from AWS: no word from"
 TOGETHER_MS = 300_000
 """Problems that one fault causes have all been seen so long after it."""
 _CAUSES = {
@@ -181,13 +180,14 @@ class _Finder:
         if outage := served.outage:
             it = f"{self.snapshot.cluster_id} ({listed(each.public_ip for each in case.group)})"
             fact = f"DOWN: nobody serves {it}"
-            fact = fact if outage.certain else f"{NO_WORD} {it}"
+            fact = fact if outage.certain else f"DOWN or cut off from AWS: no word from {it}"
             request = outages.cure(case, served.word)
             yield self._problem(
                 *("down", lead, fact, outage.why, *outages.others(case, served.outlook)),
                 severity=DOWN,
                 request=request,
                 since_ms=outage.since_ms,
+                is_unconfirmed=not outage.certain,
                 patience_ms=AT_WORK_MS if request["verb"] == "status" else SOON_MS,
             )
         if len(served.running) > 1:

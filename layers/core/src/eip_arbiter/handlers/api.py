@@ -37,4 +37,4 @@ class ApiHandler:
             return operate(arbiter, event, context.aws_request_id, inspection.verbs(), wait)
         except RefusedError as refused:
             self.log_refusal(str(refused))
-            return {"outcome": "refused", "sentence": str(refused)}
+            return refused.to_json()

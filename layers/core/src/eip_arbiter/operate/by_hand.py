@@ -54,6 +54,7 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
         "pacemaker": pacemaker,
         "ec2": ec2,
         "afterwards": clear_command(resource, moves_from) if moves_from else "",
+        "previous_node": moves_from or None,
         "noted": is_noted,
         "sentence": f"to bring {it} to {target.name}, type there as root: {pacemaker}; then, "
         f"within a minute, where you have EC2's rights: {ec2}",

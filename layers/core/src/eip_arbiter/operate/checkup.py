@@ -31,12 +31,12 @@ def doctor(judge: Judge, ec2: Preflight, snapshot: Snapshot, seen: Seen) -> dict
     """The answer; where EC2 does not tell, its word to the per-minute check stands."""
     until_ms = judge.clock() + ASKING_MS
     asking = Rehearsals(ec2, MOST_CALLS, lambda: judge.clock() <= until_ms)
-    found, routes = Surveyed(), dict[str, bool]()
+    found, routes = Surveyed(), list[tuple[str, bool]]()
     try:
         found = ec2.surveyed()
         seen = _looked(judge, snapshot, found, asking, seen)
         if not asking.trouble:
-            routes = dict(ec2.reached(snapshot.cluster_id))
+            routes = list(ec2.reached(snapshot.cluster_id))
     except MoveFailedError as error:
         asking.trouble = error.code
     cluster = judge.cluster(snapshot, seen)
@@ -44,7 +44,7 @@ def doctor(judge: Judge, ec2: Preflight, snapshot: Snapshot, seen: Seen) -> dict
     checks += _to_tag(snapshot, seen)
     if asking.trouble:
         checks.append(("ec2", False, f"EC2 did not answer all questions: {asking.trouble}."))
-    checks += [("routes", fine, sentence) for sentence, fine in routes.items()]
+    checks += [("routes", fine, sentence) for sentence, fine in routes]
     checks += _fine(cluster, snapshot, found, was_asked=not asking.trouble)
     wrong = [sentence for _, ok, sentence in checks if not ok]
     return {

@@ -22,6 +22,7 @@ from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot, id_mark
 from eip_arbiter.fleet import readiness
 from eip_arbiter.operate.requests import (
     OvertakenError,
+    RefusalCode,
     RefusedError,
     Request,
     known_address,
@@ -73,6 +74,9 @@ class _Wish:
     def answer(self, outcome: str, sentence: str) -> dict[str, Any]:
         return {"outcome": outcome, "to": self.target.name, "sentence": sentence}
 
+    def answer_dry_run(self, plan: str) -> dict[str, Any]:
+        return {**self.answer("would-move", f"{plan}; nothing was done"), "plan": plan}
+
 
 def order(
     arbiter: Arbiter, payload: Mapping[str, Any], invocation_id: str, wait: Wait
@@ -97,7 +101,7 @@ def order(
             does = (
                 f"Pacemaker would {f'{lifts} there, and ' if wish.force else ''}move {wish.route}"
             )
-            return wish.answer("would-move", f"{does}; nothing was done")
+            return wish.answer_dry_run(does)
         try:
             after = _accept(arbiter, fields.verb, wish, wanted)
         except StoreUnansweredError as error:
@@ -145,7 +149,7 @@ def move(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         _refuse_move(wish.case.of(address), wish)
     _ask_ec2(arbiter, wish)
     if wish.dry_run:
-        return wish.answer("would-move", f"EC2 would move {wish.route}; nothing was done")
+        return wish.answer_dry_run(f"EC2 would move {wish.route}")
     resources = [address.resource for address in wish.case.group]
     for resource in resources:
         address, before = known_address(snapshot, resource), snapshot
@@ -216,7 +220,11 @@ def _refuse_order(wish: _Wish, holder: str) -> None:
     for each in () if wish.force else map(case.of, case.group):
         stopped = None if is_refused else readiness.left_stopped(each, target)
         if why := orders.obstacle(each, target, force=False) or stopped:
-            raise RefusedError(f"{target.name} {why}; `force` tries to overcome that")
+            raise RefusedError(
+                f"{target.name} {why}",
+                RefusalCode.FORCE_REQUIRED,
+                hint="`force` tries to overcome that",
+            )
 
 
 def _refuse_move(case: Case, wish: _Wish) -> None:
@@ -233,7 +241,9 @@ def _refuse_move(case: Case, wish: _Wish) -> None:
     gone = claims.instance_goes(target)
     why = f"is {gone}, says EC2" if gone else case.barred(target)
     if why and not wish.force:
-        raise RefusedError(f"{target.name} {why}; `force` moves it all the same")
+        raise RefusedError(
+            f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint="`force` moves it all the same"
+        )
 
 
 def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
@@ -263,7 +273,9 @@ def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
             elif not wish.force:
                 raise RefusedError(
                     f"EC2 gave no definite response to a dry run of moving {named(address)} to "
-                    f"{target.name}: {error.code}; nothing was done. Try again, or use `force`"
+                    f"{target.name}: {error.code}",
+                    RefusalCode.DRY_RUN_INCONCLUSIVE,
+                    hint="nothing was done. Try again, or use `force`",
                 ) from error
         if code:
             said = f"EC2 would not move {named(address)} to {target.name}: {code}"

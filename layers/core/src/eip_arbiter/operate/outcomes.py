@@ -46,8 +46,9 @@ class Outcomes:
         address = snapshot.addresses.get(resource)
         where = narrating.where(snapshot, address) if address else f"{resource} has no address"
         if _stands(snapshot, order):
-            going_on = doing(replace(case, snapshot=snapshot), order)
-            return {"outcome": "accepted", "sentence": f"{going_on}; {where}"}
+            now = replace(case, snapshot=snapshot, address=address or case.address)
+            sentence = f"{doing(now, order)}; {where}"
+            return {"outcome": "accepted", "progress": _progress(now, order), "sentence": sentence}
         end = self._find_end(snapshot, order)
         if end is None or end.request_outcome is None:
             return {"outcome": "unknown", "sentence": f"the order is over, see `history`; {where}"}
@@ -66,6 +67,18 @@ class Outcomes:
         with contextlib.suppress(StoreUnansweredError):
             entries += self.history.newest(snapshot.cluster_id, LINES)
         return next((e.facts for e in entries if e.facts.ended_request_id == order.id), None)
+
+
+def _progress(case: Case, order: Order) -> dict[str, Any]:
+    """Return the state of a pending request as fields, so that a client can detect changes."""
+    target = case.snapshot.nodes.get(order.target)
+    reported = target.report.order if target and target.report else None
+    return {
+        "state": reported.state if reported else "pending",
+        "resource_states": {n.name: case.state_on(n) for n in case.snapshot.own.values()},
+        "active_node": case.holder.name if case.holder else None,
+        "phase": case.address.phase.value,
+    }
 
 
 def _stands(snapshot: Snapshot, order: Order) -> bool:

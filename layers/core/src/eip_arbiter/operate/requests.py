@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Any
 
 from eip_contract.fields import NAME, TEXT, shown
@@ -30,8 +31,35 @@ Three nodes that report at once overtake it two or three times; the last refusal
 """
 
 
+class RefusalCode(Enum):
+    """Why a request was refused, for clients that react to it."""
+
+    UNKNOWN_CLUSTER = "unknown_cluster"
+    FORCE_REQUIRED = "force_required"
+    DRY_RUN_INCONCLUSIVE = "dry_run_inconclusive"
+    OTHER = "other"
+
+
 class RefusedError(Exception):
-    """A request that was not carried out; the message is for the operator."""
+    """A request that was not carried out; the message is for the operator.
+
+    Attributes:
+        code: Why the request was refused.
+        reason: The message without its hint, so that a client can add a hint of its own.
+    """
+
+    def __init__(
+        self, reason: str, code: RefusalCode = RefusalCode.OTHER, *, hint: str = ""
+    ) -> None:
+        super().__init__(f"{reason}; {hint}" if hint else reason)
+        self.code, self.reason = code, reason
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the response to the request."""
+        response = {"outcome": "refused", "reason_code": self.code.value, "sentence": str(self)}
+        if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
+            response["reason"] = self.reason
+        return response
 
 
 class OvertakenError(RefusedError):
@@ -154,7 +182,10 @@ def known_cluster(store: Store, fields: Request) -> Snapshot:
     except StoreUnansweredError as error:
         raise RefusedError(f"nothing was done, the state cannot be read: {error}") from error
     if snapshot is None or (snapshot.is_blank and fields.verb != "history"):
-        raise RefusedError(f"no cluster {cluster!r} is known: none of its nodes has reported")
+        raise RefusedError(
+            f"no cluster {cluster!r} is known: none of its nodes has reported",
+            RefusalCode.UNKNOWN_CLUSTER,
+        )
     return snapshot
 
 

@@ -12,6 +12,7 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import is_followed
+from eip_arbiter.decision.route_targets import describe_location
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.looks import Preflight
@@ -83,7 +84,7 @@ def elsewhere(case: Case, places: Places) -> str:
         return ""
     place = places[address.allocation_id]
     if place is None or place.interface_id != holder.interface_id:
-        return f"on {place.interface_id}" if place else "nowhere"
+        return f"on {describe_location(place.interface_id)}" if place else "nowhere"
     is_right = holder.lacks(index) or place.private_ip == holder.private_ip(index)
     return "" if is_right else f"on {place.private_ip} instead of {holder.private_ip(index)}"
 

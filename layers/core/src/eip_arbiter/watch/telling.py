@@ -8,7 +8,6 @@ from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, PROBLEM_ENDED, Annou
 from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.decision.words import lasting
 from eip_arbiter.fleet.clusters import Cluster
-from eip_arbiter.fleet.problems import NO_WORD
 from eip_arbiter.fleet.readiness import absent
 from eip_arbiter.fleet.times import clock
 from eip_arbiter.looks import Episode, Seen
@@ -40,7 +39,7 @@ def told(
         if key not in steps:
             is_open = episode.told and not unknown.isdisjoint((key, episode.problem.kind))
             # That no node is heard is over once one is.
-            is_open = is_open and not episode.problem.sentence.startswith(NO_WORD)
+            is_open = is_open and not episode.problem.is_unconfirmed
             steps[key] = (episode, None) if is_open else _gone(episode, cluster, now_ms)
     kept = {k: e for k, (e, _) in steps.items() if e.told or not 0 < e.gone_ms <= now_ms - HOUR_MS}
     return kept, [news for _, news in steps.values() if news]
@@ -111,5 +110,6 @@ def _event(kind: str, episode: Episode, now_ms: int, **said: str) -> Announcemen
     more = {"cluster_id": problem.cluster, "at_ms": now_ms, "times": max(episode.times, 1)}
     detail = {**problem.to_json(), **more, **said}
     if kind == PROBLEM_ENDED:
-        del detail["command"]  # The cure for what is over may harm; the announcer adds `history`.
+        # The remediation for a resolved problem may do harm; the announcer adds `history` instead.
+        del detail["command"], detail["action"]
     return Announcement(kind, detail)

@@ -15,7 +15,7 @@ from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import Phase, Snapshot
 from eip_arbiter.decision.words import lasting
-from eip_arbiter.fleet.clusters import NO_STATE, Cluster, FleetReader, Judge, Read
+from eip_arbiter.fleet.clusters import Cluster, FleetReader, Judge, Read
 from eip_arbiter.looks import Preflight, Seen
 from eip_arbiter.problem import AT_RISK, DOWN
 from eip_arbiter.watch.comparing import Tags, as_tagged, put_in_place, read_tags
@@ -116,7 +116,7 @@ class _Run:
         """How a cluster is; nothing for another stack's, or while no node has reported."""
         arbiter, memory = self.watch.arbiter, self.watch.memory
         snapshot, before = read.snapshot, read.seen
-        if snapshot is None and read.why != NO_STATE:
+        if snapshot is None and not read.is_missing:
             # Read alone, so that trouble with one cluster stays its own.
             snapshot, before = arbiter.store.read(read.cluster_id), memory.seen(read.cluster_id)
         if snapshot is None:
@@ -127,7 +127,9 @@ class _Run:
             snapshot, seen = self._compare(snapshot, before, is_its_turn=is_its_turn)
         cluster = Judge(arbiter.policy, arbiter.clock, self.watch.options).cluster(snapshot, seen)
         seen = self._tell(cluster, snapshot, seen)
-        if seen != before:
+        # Messages are saved at every check while a problem is open, so that the number of writes
+        # does not depend on whether their wording has changed.
+        if cluster.problems or seen != before:
             memory.keep_seen(snapshot.cluster_id, seen)
         if not (
             cluster.addresses or cluster.problems or any(e.told for e in seen.episodes.values())
