@@ -16,7 +16,7 @@ import pytest
 from lab.cluster.enclosure import put_session_first
 
 TESTS = Path(__file__).parent
-PRODUCT = frozenset({"agent", "contract", "core", "scenarios", "simulation"})
+PRODUCT = frozenset({"agent", "contract", "core", "messages", "scenarios", "simulation"})
 """Folders whose tests are quick unless they are marked `long`."""
 ELSEWHERE = frozenset({"cluster", "planted_bugs"})
 """Folders in which single tests are marked `quick`."""

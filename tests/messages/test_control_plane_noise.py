@@ -13,18 +13,20 @@ from functools import cache
 from typing import Any
 
 import pytest
-from builders import N1, NOW, POLICY, address, snapshot, standing_by
+from builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from core.decision import test_votes as votes_examples
 from core.fleet import test_problems as problem_examples
 from core.fleet.test_problems import JUDGE, LOST_N1, n1, n2
 from eip_arbiter.aws.check_item import read_findings, write_findings
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.outcome import Note
+from eip_arbiter.decision.snapshot import Order, Snapshot
 from eip_arbiter.decision.votes import count
 from eip_arbiter.looks import Seen
 from eip_arbiter.operate.listing import summary
 from eip_arbiter.watch.telling import told
 from eip_contract.reason_code import ReasonCode
+from eip_contract.report import OrderProgress
 from eip_contract.vote import LENT, RECALLED, Vote
 from messages.noise import VARIANTS, Noise, rebuild, strip_text
 from scenarios.reading import corpus
@@ -93,6 +95,29 @@ def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
     kinds = {kind for kind, _ in get_baseline(compute_decisions).values()}
     assert kinds == {"Keep", "Note", "Grant", "Resume"}
     assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "ResourceState", "LastReport")
+
+
+def compute_request_ends() -> dict[str, Any]:
+    """End a request during a pause, after its grant. Only a failure is followed by a way back."""
+    request = Order("ops-1", N2, False, NOW - 30_000, NOW + 60_000, holder=N1)
+    granted = address(holder=N2, changed_at_ms=NOW - 5_000, order=request)
+    targets = {
+        "completed": n2(state="started", order=OrderProgress("ops-1", "done")),
+        "failed": n2(order=OrderProgress("ops-1", "failed", "a ban")),
+    }
+    results = {}
+    for name, target in targets.items():
+        state = replace(snapshot(n1(state="stopped"), target, at=granted), paused_until_ms=NOW + 1)
+        decision = decide(state, "eip", POLICY, NOW)
+        assert isinstance(decision, Note)
+        results[name] = decision.order and decision.order.target, strip_text(decision)
+    return results
+
+
+def test_way_back_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
+    ways_back = {name: node for name, (node, _) in get_baseline(compute_request_ends).items()}
+    assert ways_back == {"completed": None, "failed": N1}
+    assert_unchanged(compute_request_ends, noise, "RequestEnd", "OrderProgress")
 
 
 def build_partition(**reason: Any) -> Snapshot:
