@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from simulation import truth
 from simulation.faults import Fault
 from simulation.node import Node
 from simulation.overlay import Overlay
@@ -102,3 +103,22 @@ def test_report_that_cannot_be_sent_is_repeated_within_a_second(seed: int) -> No
     failed_at = wait_for_report(stage, stage.active)
 
     assert wait_for_report(stage, stage.active) - failed_at < 1.1
+
+
+def test_resource_that_is_active_on_two_nodes_after_a_crash_stops_on_the_old_node() -> None:
+    """Pacemaker does not monitor a resource that it finds blocked; the agent requests a probe."""
+    stage = Stage(1, blocks=True)
+    old, (new,) = stage.active, stage.others
+    stage.mute()
+    stage.cluster.pacemaker.crash(old.peer)
+    old.peer.resources["eip"].monitors += 1  # The crash ends the recurring monitor.
+    stage.until(lambda: stage.serves(new))
+    stage.cluster.pacemaker.start(old.peer)
+    stage.unserved(5)
+    assert truth.runs(old, "eip")
+
+    stage.mute(-1)
+    stage.until(lambda: not truth.runs(old, "eip"))
+
+    assert not truth.runs(old, "eip")
+    assert stage.serves(new)
