@@ -114,7 +114,7 @@ def pause_forgotten() -> list[Patch]:
 @mutant
 def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
-    return [(verbs, "_write", lambda _arbiter, case, *_: case.snapshot)]
+    return [(verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.snapshot)]
 
 
 @mutant
