@@ -15,6 +15,7 @@ from eip_arbiter.decision.outcome import Keep
 from eip_arbiter.decision.policy import REAL_QUORUM
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.operate import orders as verbs
+from eip_arbiter.operate.outcomes import Outcomes
 
 from simulation.mutant import Patch, cached, mutant
 
@@ -114,7 +115,10 @@ def pause_forgotten() -> list[Patch]:
 @mutant
 def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
-    return [(verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.snapshot)]
+    return [
+        (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.snapshot),
+        (Outcomes, "wait", lambda *_: {"outcome": "accepted", "sentence": "accepted"}),
+    ]
 
 
 @mutant
