@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from botocore.awsrequest import AWSResponse, HeadersDict
 from core.arbitrate.moving import ASSOCIATE
 from core.harness import Cluster
-from core.local import Local
+from core.local import Local, client
 from core.watch.watched import Watched
+from eip_arbiter.aws.clients import EC2_CONFIG
+from eip_arbiter.aws.ec2_address import Ec2Addresses
 from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.ports import MoveFailedError
 from eip_contract.answer import DENIED, Answer
 
 from lab.embedded.cloud import EmbeddedAws
@@ -88,3 +93,24 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     assert watched.look(0.1)["clusters"] == 1
 
     assert cluster.address.answers[cluster.instance("n1")].reason == DENIED
+
+
+@pytest.mark.parametrize(
+    ("status", "body"),
+    [
+        (503, b"Service Unavailable"),
+        (429, b"Too Many Requests"),
+        (502, b"<!DOCTYPE html><html><body>Bad Gateway<hr></body></html>"),
+        (500, b"<Response><Errors><Error><Code>InternalErr"),
+        (503, b"<ServiceUnavailableException/>"),
+    ],
+)
+def test_unreadable_response_to_a_dry_run_is_inconclusive(
+    aws: EmbeddedAws, status: int, body: bytes
+) -> None:
+    ec2 = client(aws, "ec2", EC2_CONFIG)
+    response = AWSResponse("", status, HeadersDict(), SimpleNamespace(stream=lambda: [body]))
+    ec2.meta.events.register("before-send", lambda **_: response)
+    with pytest.raises(MoveFailedError) as error:
+        Ec2Addresses(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
+    assert not error.value.is_permanent

@@ -13,6 +13,7 @@ from botocore.exceptions import (
     ConnectTimeoutError,
     EndpointConnectionError,
 )
+from botocore.parsers import ResponseParserError
 
 from eip_arbiter.ports import NOT_FREE, FailureKind, MoveFailedError
 from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_PAUSE_SECONDS
@@ -26,7 +27,7 @@ THROTTLING_CODES = (
 )
 
 
-def classify(error: ClientError | BotoCoreError) -> MoveFailedError:
+def classify(error: ClientError | BotoCoreError | ResponseParserError) -> MoveFailedError:
     """Convert a client's exception. This is the only place that classifies EC2's errors.
 
     From HTTP status 500 on, EC2 may have run the call, whatever the code says. See
@@ -36,8 +37,9 @@ def classify(error: ClientError | BotoCoreError) -> MoveFailedError:
         never_connected = isinstance(error, ConnectTimeoutError | EndpointConnectionError)
         kind = FailureKind.NOT_SENT if never_connected else FailureKind.UNKNOWN
         return MoveFailedError(type(error).__name__, str(error), kind)
-    code = error.response["Error"]["Code"]
     status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+    # A proxy or load balancer can respond without an error code.
+    code = error.response.get("Error", {}).get("Code") or str(status)
     if code in THROTTLING_CODES or status == HTTPStatus.TOO_MANY_REQUESTS:
         kind = FailureKind.THROTTLED
     elif status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.REQUEST_TIMEOUT:
@@ -78,7 +80,7 @@ def once(call: Callable[..., Any], **parameters: Any) -> Any:
     """
     try:
         return call(**parameters)
-    except (ClientError, BotoCoreError) as error:
+    except (ClientError, BotoCoreError, ResponseParserError) as error:
         raise classify(error) from error
 
 

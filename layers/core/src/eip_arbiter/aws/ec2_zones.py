@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from botocore.exceptions import BotoCoreError, ClientError
+from eip_arbiter.aws.ec2_calls import once
+from eip_arbiter.ports import MoveFailedError
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
@@ -24,8 +25,8 @@ class Ec2Zones:
             # As a filter, an instance that is gone is no error.
             wanted = [{"Name": "instance-id", "Values": unknown}]
             try:
-                answer = self._client.describe_instances(Filters=wanted)  # type: ignore[arg-type]
-            except (ClientError, BotoCoreError):
+                answer = once(self._client.describe_instances, Filters=wanted)
+            except MoveFailedError:
                 return self._known
             for reservation in answer["Reservations"]:
                 for instance in reservation["Instances"]:
