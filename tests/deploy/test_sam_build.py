@@ -104,3 +104,11 @@ def test_layer_build_fails_if_a_hash_does_not_match(tmp_path: Path) -> None:
     done = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer", source)
     assert done.returncode != 0
     assert "DO NOT MATCH THE HASHES" in done.stderr
+
+
+def test_layer_builds_if_pip_is_configured_for_user_installs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PIP_USER", "true")
+    done = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer")
+    assert done.returncode == 0, done.stderr
