@@ -33,14 +33,14 @@
 - name: holder-is-unhealthy
   says: The service runs on n1, but a health check fails there.
   nodes:
-    n1: {resources: {eip: started for 60 s}, failing: [nginx.service]}
+    n1: {resources: {eip: started for 60 s}, failing: [chronyd.service]}
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is unhealthy: its agent reports \u201cnginx.service\u201d"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is unhealthy: its agent reports \u201cchronyd.service\u201d"
 
 - name: pacemaker-stopped-on-the-holder
   says: The cluster software was shut down on n1.
