@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -85,6 +86,14 @@ def seconds_misplaced(stage: Stage, seconds: int) -> float:
     return total
 
 
+def get_severity(stage: Stage) -> str:
+    responses: list[Any] = []
+    request = {"verb": "status", "cluster": stage.cluster.cluster_id}
+    stage.world.region.operate(request, "status", lambda response, _: responses.append(response))
+    stage.until(lambda: responses)
+    return str(responses[0]["severity"])
+
+
 def stop_agent(node: Node) -> None:
     assert node.agent is not None
     node.agent.kill()
@@ -124,6 +133,21 @@ def test_ip_stays_when_another_agent_moved_it_to_a_third_node_without_an_agent(s
     move_web_to(stage, second)
     move_web_to(stage, third)
     stage.world.weather.clear()
+    for _ in range(18):
+        assert seconds_misplaced(stage, 7) == 0
+        assert get_severity(stage) == "at risk"
+
+
+@pytest.mark.parametrize("fault", ["Corosync dies", "instance stops"])
+def test_ip_stays_when_the_stopped_target_fails(seed: int, fault: str) -> None:
+    stage = web_cluster(seed)
+    (target,) = stage.others
+    fail_over_and_back_without_ec2(stage)
+    if fault == "Corosync dies":
+        stage.cluster.pacemaker.lose(target.peer, "dead")
+    else:
+        target.cut_power()
+        stage.world.tell_instance_state(target, "stopped")
     assert seconds_misplaced(stage, 130) == 0
 
 
@@ -191,7 +215,10 @@ def test_move_finishes_when_the_target_loses_corosync_and_keeps_the_service(seed
     assert address(stage, WEB).phase is Phase.SETTLED
 
 
-def test_move_finishes_when_the_target_starts_the_service_without_reporting_it(seed: int) -> None:
+@pytest.mark.parametrize("first_node_dies", [False, True])
+def test_move_finishes_when_the_target_starts_the_service_without_reporting_it(
+    seed: int, first_node_dies: bool
+) -> None:
     stage = web_cluster(seed)
     stage.world.weather.begin("ec2_error", 1.0)
     stage.standby()
@@ -201,6 +228,10 @@ def test_move_finishes_when_the_target_starts_the_service_without_reporting_it(s
     stop_agent(stage.others[0])
     stage.cluster.pacemaker.enable(WEB)
     stage.unserved(15)
+    if first_node_dies:
+        stage.active.cut_power()
+        stage.unserved(40)
     stage.world.weather.clear()
-    assert seconds_misplaced(stage, 120) <= 20
+    # Without any report, only the per-minute check resumes the move.
+    assert seconds_misplaced(stage, 120) <= (70 if first_node_dies else 20)
     assert address(stage, WEB).phase is Phase.SETTLED

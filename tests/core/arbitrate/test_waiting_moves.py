@@ -11,7 +11,11 @@ from core.arbitrate.moving import ASSOCIATE, after_the_deadline
 from core.arbitrate.test_races import Meanwhile, long_running
 from core.harness import Cluster
 from core.local import Local
+from core.watch.watched import Watched
 from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.looks import Seen
+from eip_arbiter.widget.board import Board
+from eip_arbiter.widget.picture import picture
 
 from lab.embedded.faults import Fault
 
@@ -54,15 +58,19 @@ def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
     assert unfinished.world.holder() == "n2"
 
 
-def test_move_waits_when_the_previous_node_has_been_silent_since_it_reported_stopped(
-    unfinished: Cluster, local: Local, at_ec2: Callable[..., Fault]
+def test_move_keeps_waiting_when_the_stopped_target_can_no_longer_tell(
+    unfinished: Cluster, local: Local
 ) -> None:
-    throttling = at_ec2("throttle")
     local.hear(unfinished.stands_by("n2"))
-    local.hear(unfinished.stands_by("n1"))
-    throttling.clear()
-    local.wait(60)
-    local.arbiter.on_snapshot(unfinished.snapshot)
+    local.hear(unfinished.stands_by("n2", state="unknown"))
+    assert unfinished.world.holder() == "n1"
+    assert len(unfinished.history("note")) == 1, "the wait is recorded once"
+    local.hear(unfinished.claims("n2"))
+    assert unfinished.world.holder() == "n2"
+
+
+def test_move_waits_when_ec2_shows_the_target_as_stopped(unfinished: Cluster, local: Local) -> None:
+    local.arbiter.on_instance_state(unfinished.instance("n2"), "stopped", local.now_ms)
     assert unfinished.world.holder() == "n1"
 
 
@@ -97,6 +105,35 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     assert {problem["severity"] for problem in problems} == {"at risk"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
+    assert unfinished.instance("n2") not in [problem["about"] for problem in problems]
+
+
+def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
+    unfinished: Cluster, local: Local, board: Board
+) -> None:
+    local.hear(unfinished.stands_by("n2"), after_seconds=120)
+    state = unfinished.snapshot
+    health = board.judge.cluster(state, Seen())
+    nodes = sorted(state.own.values(), key=lambda node: node.name)
+    assert f"and has {unfinished.public_ip}. n2" in str(picture(health, nodes, {}))
+
+
+@pytest.mark.parametrize("metadata_shows_it", [True, False])
+def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
+    watched: Watched, at_ec2: Callable[..., Fault], metadata_shows_it: bool
+) -> None:
+    """The EC2 call took effect, but its response was lost."""
+    cluster, local = watched.cluster, watched.local
+    claim = local.n1_dies(cluster)
+    lost_responses = at_ec2("lost_reply")
+    local.hear(claim)
+    lost_responses.clear()
+    public_ips = (cluster.public_ip,) if metadata_shows_it else None
+    local.hear(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
+    if not metadata_shows_it:
+        watched.look(1)
+    assert cluster.address.phase is Phase.MOVING
+    assert local.operate({"verb": "status", "cluster": cluster.id})["severity"] == "down"
 
 
 def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(

@@ -203,6 +203,8 @@ class Settler:
         """The grant in force is to be carried out once more, under its own term."""
         at_ms = self.clock()
         moving = replace(address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_ms)
+        if address.phase is Phase.SETTLED:
+            moving = replace(moving, target_stopped=False)  # It described the previous move.
         facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
         line = narrating.line(snapshot, moving, at_ms, "R031", why, facts=facts)
         outcome = self.store.commit(snapshot, moving, (), line)
@@ -216,7 +218,11 @@ def _displaced(address: Address, found: Association | None) -> Address:
     """Return the address as an unfinished move from the place where EC2 has it now."""
     association_id, interface_id = (found.association_id, found.interface_id) if found else ("", "")
     return replace(
-        address, phase=Phase.MOVING, association_id=association_id, interface_id=interface_id
+        address,
+        phase=Phase.MOVING,
+        association_id=association_id,
+        interface_id=interface_id,
+        target_stopped=address.target_stopped and address.phase is Phase.MOVING,
     )
 
 

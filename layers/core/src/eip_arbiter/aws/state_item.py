@@ -125,6 +125,7 @@ ADDRESS = Codec(
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),
+    target_stopped="ts",
     found_at_ms="fa",
     foreign="fo",
 )

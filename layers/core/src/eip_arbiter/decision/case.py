@@ -334,30 +334,55 @@ class Case:
             )
         )
 
+    @property
+    def is_target_stopped(self) -> bool:
+        """Return True if the target of an unfinished move is known not to run the service.
+
+        If the target reports that it cannot tell, as during a restart, its previous state counts.
+        """
+        if not self.is_moving or self.holder is None:
+            return False
+        state = self.state_on(self.holder)
+        if state in claims.NOT_RUNNING or claims.instance_goes(self.holder):
+            return True
+        return state not in claims.CLAIMING and self.address.target_stopped
+
     @cached_property
     def move_waits_for(self) -> Node | None:
         """Return the node that an unfinished move must not take the address from, if any.
 
         A grant can outlive its reason: while EC2 fails, Pacemaker may move the service back. So the
-        move waits while its target reports "stopped" and the node with the address may be serving.
-        That node is known to be idle only if EC2 shows it as off, or if it has reported "stopped"
-        since the target did and that report is still fresh.
+        move waits while its target is stopped and the node with the address may be serving. That
+        node is known to be idle only if EC2 shows it as off, or if it has reported "stopped" since
+        the target's last report.
 
         The move does not wait for every stopped target, because the target may start the service
         and be unable to report that. A manual move never waits, because it does not follow reports.
         """
-        resource = self.address.resource
-        if not self.is_moving or self.holder is None or self.address.rule == BY_HAND:
+        if self.holder is None or not self.is_target_stopped or self.address.rule == BY_HAND:
             return None
-        target_stopped_ms = claims.stopped_report_at_ms(self.holder, resource)
-        if target_stopped_ms is None:
-            return None
-        for node in self.possible_locations:
-            stopped_ms = claims.stopped_report_at_ms(node, resource) or 0
-            is_idle = stopped_ms >= target_stopped_ms and self.is_fresh(node)
-            if not is_idle and not claims.instance_goes(node):
-                return node
-        return None
+        since_ms = self.holder.report.said_at_ms if self.holder.report else 0
+
+        def has_reported_stopped(node: Node, after_ms: int) -> bool:
+            is_recent = node.report is not None and node.report.said_at_ms >= after_ms
+            return is_recent and self.state_on(node) in claims.NOT_RUNNING
+
+        may_serve = [
+            node
+            for node in self.possible_locations
+            if not has_reported_stopped(node, since_ms) and not claims.instance_goes(node)
+        ]
+        # A node that keeps reporting "stopped" blocks the move only until its next report.
+        return min(
+            may_serve, key=lambda n: has_reported_stopped(n, 0) and self.is_fresh(n), default=None
+        )
+
+    @property
+    def location(self) -> Node | None:
+        """Return the node to show as having the address: the holder, unless its move is waiting."""
+        report = self.holder.report if self.holder else None
+        has_arrived = report is not None and self.address.public_ip in (report.public_ips or ())
+        return self.holder if has_arrived else self.move_waits_for or self.holder
 
     @property
     def rested_on(self) -> tuple[ReportSeen, ...]:

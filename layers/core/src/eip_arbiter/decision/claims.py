@@ -78,12 +78,6 @@ def gave_up(node: Node, resource: str) -> str | None:
     return {"stopped": "does not run it", "failed": "failed it"}.get(state_on(node, resource))
 
 
-def stopped_report_at_ms(node: Node, resource: str) -> int | None:
-    """Return when the node sent its last report, if it shows the resource as stopped or failed."""
-    is_stopped = state_on(node, resource) in NOT_RUNNING
-    return node.report.said_at_ms if node.report and is_stopped else None
-
-
 def has_left(node: Node | None) -> bool:
     """Whether the node's last word was that its cluster needs the arbiter no more."""
     return bool(node and node.report and node.report.left)

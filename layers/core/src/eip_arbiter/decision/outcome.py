@@ -41,7 +41,10 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """The address stays; an answer or an order changes. One that is `quiet` makes no history."""
+    """The address stays; an answer or an order changes. One that is `quiet` makes no history.
+
+    `starts_waiting` records that an unfinished move waits because its target has stopped.
+    """
 
     rule: str
     sentence: str
@@ -50,6 +53,7 @@ class Note:
     order: Order | None
     quiet: bool = False
     facts: HistoryFacts = NO_FACTS
+    starts_waiting: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,7 @@ class Resume:
     rule: str
     sentence: str
     rested_on: tuple[ReportSeen, ...] = ()
+    target_stopped: bool = False
 
 
 Decision = Keep | Note | Grant | Resume

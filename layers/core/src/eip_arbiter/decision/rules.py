@@ -109,15 +109,18 @@ def r031_resume(case: Case) -> Decision | None:
     if not _goes_on(case) or claims.has_left(case.holder):
         return None
     move = f"the move of {_it(case)} to {_holder(case)} (term {case.address.term})"
-    if node := case.move_waits_for:
-        reason = f"{_holder(case)} does not run the service, and {node.name} may be running it"
-        return Keep("R031", f"{move} is waiting: {reason}", calm=not case.claimants)
-    # A newer report could make the move wait, so the commit is conditional on the reports read.
-    nodes = [case.holder] if case.holder else []
-    if case.holder and case.state_on(case.holder) in claims.NOT_RUNNING:
-        nodes += case.possible_locations
-    read_set = reports_of(case.snapshot, [node.instance_id for node in nodes])
-    return Resume("R031", f"{move} was not finished; it is resumed", read_set)
+    # A newer report could change whether the move waits, so commits are conditional on the reports.
+    nodes = [case.holder, *(case.possible_locations if case.is_target_stopped else ())]
+    read_set = reports_of(case.snapshot, [node.instance_id for node in nodes if node])
+    waits_for = case.move_waits_for
+    if waits_for is None:
+        message = f"{move} was not finished; it is resumed"
+        return Resume("R031", message, read_set, case.is_target_stopped)
+    reason = f"{_holder(case)} does not run the service, and {waits_for.name} may be running it"
+    message, address = f"{move} is waiting: {reason}", case.address
+    if address.target_stopped:
+        return Keep("R031", message, calm=not case.claimants)
+    return Note("R031", message, read_set, address.answers, address.order, starts_waiting=True)
 
 
 def _goes_on(case: Case) -> bool:

@@ -167,6 +167,7 @@ class Address:
     nothing. `denials`: so often in a row the holder denied it, and EC2 had it there.
     `serve_without`: may its service start before EC2 moved it? `denied_term`: the last one whose
     move EC2 said no to. `throttled`: EC2's rate limit stopped the last try to move it.
+    `target_stopped`: during the unfinished move, the holder was last known not to run the service.
     `answers`: by instance id, what those are told who ask for it. `taken`: see `wrong_moves`.
     `granted_at_ms`: the last grant that was not for drift. `moves_in_a_row`: automatic
     ones, each within an hour of the one before.
@@ -197,6 +198,7 @@ class Address:
     serve_without: bool = True
     denied_term: int = 0
     throttled: bool = False
+    target_stopped: bool = False
     kind: str = ELASTIC_IP
     found_at_ms: int = 0
     foreign: bool = False

@@ -42,10 +42,13 @@ def apply(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
 
 def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
     if isinstance(change, Note):
-        return replace(ordered(address, change.order), answers=change.answers)
+        stopped = address.target_stopped or change.starts_waiting
+        return replace(
+            ordered(address, change.order), answers=change.answers, target_stopped=stopped
+        )
     deadline_ms = now_ms + policy.move_ms
     if isinstance(change, Resume):
-        return replace(address, deadline_ms=deadline_ms)
+        return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
     is_failover = address.holder not in (None, change.holder) and change.rule not in ORDERED
     earlier = address.moves_in_a_row if now_ms - address.granted_at_ms < HOUR_MS else 0
     return replace(
@@ -57,6 +60,7 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         changed_at_ms=now_ms,
         granted_at_ms=address.granted_at_ms if change.rule == DRIFT_RULE else now_ms,
         rule=change.rule,
+        target_stopped=False,
         found_at_ms=0,
         foreign=False,
         moves_in_a_row=earlier + 1 if is_failover else 0,

@@ -43,9 +43,7 @@ class Outage:
 def outage(case: Case, word: Ec2Word) -> Outage | None:
     """None while the address is served, or may be."""
     address, nodes = case.address, case.snapshot.own.values()
-    # While a move waits, clients still reach the node that had the address before.
-    node = case.move_waits_for or case.holder
-    node = node or next((n for n in nodes if n.interface_id == address.interface_id), None)
+    node = case.location or next((n for n in nodes if n.interface_id == address.interface_id), None)
     if node is None:
         nowhere = Outage(f"{address.public_ip} is on no node", address.changed_at_ms)
         return None if address.interface_id else nowhere
@@ -86,7 +84,10 @@ def _of_the_address(case: Case, word: Ec2Word) -> Outage | None:
     it, name, since_ms = address.public_ip, case.name(address.holder), address.changed_at_ms
     shown = report.public_ips if report and address.private_ip_index is not None else None
     if case.move_waits_for:
-        return None
+        # An EC2 call without a response, or one for some of the routes, may have taken effect.
+        has_arrived = case.location is case.holder or (word.elsewhere and word.at_ms >= since_ms)
+        why = f"traffic for {it} goes to {name}, which does not run {address.resource}"
+        return Outage(why, 0) if has_arrived else None
     if case.is_moving and it not in (shown or ()):
         code = word.refusals.get(address.holder or "")
         does = "refuses to move" if address.is_denied else "has not moved"

@@ -223,7 +223,7 @@ class _Finder:
             why = f"cannot tell whether {resource} runs there: see its agent's setting resources"
         elif why is None and said.could_run is False and not case.ordered.order:
             why = f"has the address, but cannot keep running {resource}{readiness.says(said)}"
-        elif why is None and said.state != "started" and not served.outage:
+        elif why is None and said.state != "started" and not (served.outage or case.move_waits_for):
             why = f"does not run {resource}"
         if why:
             fact = f"{node.name}, the active node, needs a look"

@@ -12,7 +12,7 @@ from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.registering import Registry
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.claims import is_followed
-from eip_arbiter.decision.route_targets import describe_location
+from eip_arbiter.decision.route_targets import describe_location, list_targets
 from eip_arbiter.decision.snapshot import Node, Snapshot
 from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
 from eip_arbiter.looks import Preflight
@@ -77,12 +77,19 @@ def as_tagged(
 
 
 def elsewhere(case: Case, places: Places) -> str:
-    """Where EC2 has it instead; "" also after a change, since EC2's descriptions come late."""
+    """Where EC2 has it instead; "" also after a change, since EC2's descriptions come late.
+
+    While a move waits, the address is misplaced if it has reached the stopped target.
+    """
     address, holder, index = case.address, case.holder, case.address.private_ip_index
     is_young = case.now_ms - address.changed_at_ms < DESCRIBED_LATE_MS
-    if holder is None or case.is_moving or is_young or address.allocation_id not in places:
+    if holder is None or is_young or address.allocation_id not in places:
         return ""
     place = places[address.allocation_id]
+    if case.is_moving:
+        location = place.interface_id if place and case.move_waits_for else ""
+        has_arrived = holder.interface_id in list_targets(location)
+        return f"on {describe_location(location)}" if has_arrived else ""
     if place is None or place.interface_id != holder.interface_id:
         return f"on {describe_location(place.interface_id)}" if place else "nowhere"
     is_right = holder.lacks(index) or place.private_ip == holder.private_ip(index)
@@ -99,7 +106,9 @@ def put_in_place(arbiter: Arbiter, snapshot: Snapshot, places: Places) -> Snapsh
         address = snapshot.addresses[resource]
         case = Case(snapshot, address, arbiter.policy, arbiter.clock())
         where, place = elsewhere(case, places), places.get(address.allocation_id)
-        if not where or not case.holder or case.is_paused or is_followed(case.holder, resource):
+        if not where or not case.holder or case.is_moving:
+            continue
+        if case.is_paused or is_followed(case.holder, resource):
             continue
         is_here = place and place.interface_id == case.holder.interface_id
         if is_here or (address.private_ip_index is None and case.claims(case.holder)):

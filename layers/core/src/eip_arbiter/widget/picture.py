@@ -54,7 +54,7 @@ def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -
     """The nodes side by side, each with the addresses that it has above it."""
     called, first = labels(nodes), cluster.addresses[0]
     held = [
-        [a.case.address.public_ip for a in cluster.addresses if a.case.holder is n] for n in nodes
+        [a.case.address.public_ip for a in cluster.addresses if a.case.location is n] for n in nodes
     ]
     top, parts, said = STEP * max(map(len, held), default=0) + 2, list[Element](), list[str]()
     for at, (node, addresses) in enumerate(zip(nodes, held, strict=True)):
@@ -85,7 +85,7 @@ def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -
 def _tone(cluster: Cluster, node: Node) -> str:
     own = [problem.severity for problem in cluster.problems if problem.about == node.instance_id]
     held = [
-        "down" if each.outage else "ok" for each in cluster.addresses if each.case.holder is node
+        "down" if each.outage else "ok" for each in cluster.addresses if each.case.location is node
     ]
     return TONES[min([*own, *held] or ["note"], key=list(TONES).index)]
 
