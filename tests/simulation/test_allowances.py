@@ -23,8 +23,8 @@ HERE = Path(__file__).parent
 PRODUCT = ("eip_", "simulation.product")
 CHECK_MODULES = (
     *("bounds", "deadline", "evidence", "invariants", "liveness", "operators", "routing"),
-    *("sampler", "serving", "standing_by", "strangers", "told_by_nodes", "told_by_region"),
-    *("truth", "watch", "ways", "witness"),
+    *("sampler", "serving", "standing_by", "stopped_target", "strangers", "told_by_nodes"),
+    *("told_by_region", "truth", "watch", "ways", "witness"),
 )
 
 
