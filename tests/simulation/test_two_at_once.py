@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from lab.limits import Limit
 from simulation import operators
 from simulation.node import Node
 from simulation.overlay import Overlay
@@ -140,7 +141,7 @@ def test_an_order_waits_for_a_service_that_stops_slowly(
         loop.at(25.0 * is_slow, lambda: operate(peer, resource, action, *more))
 
     monkeypatch.setattr(pacemaker, "_operate", slowly)
-    monkeypatch.setattr(operators, "SERVED_SECONDS", 35.0)
+    monkeypatch.setattr(Limit.FAILOVER_REQUEST, "seconds", 35.0)
     force(stage, stage.others[0])
     stage.unserved(35)
     assert stage.serves(stage.others[0])

@@ -87,7 +87,7 @@ class Outlook:
         self._system, self._copy_cib = board.system, copy
         self._asking = Outcome("Asking Pacemaker's scheduler", say, board.system)
         self._quorumtool = [*shlex.split(settings.corosync_quorumtool), "-s"]
-        self._text = self._shown = ""
+        self._text = self._shown = self._asked_in_state = ""
         self._holders: dict[str, str] = {}
         self._votes: tuple[object, ...] = ()
         self._votes_at, self._casts = NEVER, False
@@ -107,6 +107,10 @@ class Outlook:
         if holders != self._holders:
             self._holders, self._changed_at = holders, now
         acts = s.pacemaker.under_way and now - self._changed_at < SETTLING_SECONDS
+        # An answer from standby mode says that nothing can run here. The start that is under way
+        # on another node may be waiting for the arbiter to learn that this is no longer true.
+        if self._asked_in_state == "standby" and s.pacemaker.state == "online":
+            acts = False
         # A claim needs the processor more; it is repeated at that cadence for half a minute only.
         acts = acts or self._board.cadence_seconds < self._settings.alert_seconds
         if s.pacemaker.state in SETTLED_STATES and not acts:
@@ -152,6 +156,7 @@ class Outlook:
 
     def _ask(self) -> None:
         began, failing = self._system.monotonic(), self._board.glance().pacemaker.failing
+        self._asked_in_state = self._board.glance().pacemaker.state
         text = ""
         try:
             # Pacemaker's own name for this node, whatever the machine's is.
