@@ -57,7 +57,9 @@ CONNECT = """
 """
 """Only what the role does after the agent runs, on hosts that are all this machine."""
 FAKE_SETUP = """#!/bin/sh
-echo "called: $*"; echo "$SAYS"; exit "$STATUS"
+echo "called: $*"; echo "$SAYS"
+[ "$2" != --yes ] || exit 0
+exit "$STATUS"
 """
 
 
@@ -162,8 +164,8 @@ def test_what_the_role_makes_of_each_answer_of_the_setup(
     machine: Booted, ansible: Path, check: bool
 ) -> None:
     answers = {
-        "active": (2 if check else 0, "pcs resource create"),
-        "done": (0, "Nothing to change."),
+        "active": (2, "pcs resource create"),
+        "done": (0, "Any message."),
         "standby": (75, "Run it on n1."),
         "refused": (1, "n2 has no agent."),
     }
@@ -175,7 +177,7 @@ def test_what_the_role_makes_of_each_answer_of_the_setup(
     assert {name for name, changed, _ in recap if changed != "0"} == {"active"}
     assert {name for name, _, failed in recap if failed != "0"} == {"refused"}
     called = "setup --with web" if check else "setup --yes --with web"
-    assert set(re.findall(r"called: ([\w -]+)", printed)) == {called}
+    assert set(re.findall(r"called: ([\w -]+)", printed)) == {"setup --with web", called}
     assert all(says in printed for _, says in answers.values())
     real = machine.run("runuser", "-u", "nobody", "--", "eip-agent", *called.split(), check=False)
     assert "Only root" in real.stderr, "the real one takes these options"

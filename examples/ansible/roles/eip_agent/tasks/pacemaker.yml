@@ -1,15 +1,23 @@
 ---
-# It works where the service runs, and exits with 75 elsewhere. Without --yes and without a terminal, it only
-# shows its commands, and exits with 2.
+# Without --yes and without a terminal, setup only shows its commands. It then exits with 2 if there are any,
+# with 0 if there is nothing to change, and with 75 on a node that does not run the service.
 - name: Let the agent set Pacemaker up
-  ansible.builtin.shell: >-
-    eip-agent setup {{ '' if ansible_check_mode else '--yes' }}
-    {{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }} < /dev/null
+  vars:
+    eip_agent_setup_options: "{{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }}"
+  ansible.builtin.shell: |
+    plan=$(eip-agent setup {{ eip_agent_setup_options }} < /dev/null)
+    status=$?
+    if [ "$status" = 2 ] && {{ 'false' if ansible_check_mode else 'true' }}; then
+      eip-agent setup --yes {{ eip_agent_setup_options }} < /dev/null || exit 1
+    else
+      printf '%s\n' "$plan"
+    fi
+    exit "$status"
   check_mode: false
   throttle: 1 # in a cluster without a service, any node would do it
   register: eip_agent_setup
-  changed_when: eip_agent_setup.rc in [0, 2] and 'Nothing to change.' not in eip_agent_setup.stdout_lines
-  failed_when: eip_agent_setup.rc not in ([0, 2, 75] if ansible_check_mode else [0, 75])
+  changed_when: eip_agent_setup.rc == 2
+  failed_when: eip_agent_setup.rc not in [0, 2, 75]
 
 - name: Show its commands and the doctor's findings
   ansible.builtin.debug:
