@@ -21,7 +21,7 @@ CIBS = {
     ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}),
     ReasonCode.BANNED_BY_COMMAND: cib(EIP, constraints=BAN.replace("avoid", "cli-ban-eip-on-n2")),
     ReasonCode.BANNED_BY_CONSTRAINT: cib(
-        EIP, constraints=BAN.replace("avoid", "avoid-failed-cli-host")
+        EIP, constraints=BAN.replace("avoid", "cli-gateway-failed-host")
     ),
     ReasonCode.NODE_STANDBY: cib(EIP, attributes={"n2": "standby=on"}),
     ReasonCode.NODE_MAINTENANCE: cib(EIP, attributes={"n2": "maintenance=true"}),
@@ -70,3 +70,8 @@ def test_report_is_rejected_if_the_code_is_not_a_string() -> None:
 def test_schema_lists_every_code() -> None:
     resource = json.loads(SCHEMA.read_text())["properties"]["resources"]["additionalProperties"]
     assert resource["properties"]["reason_code"]["examples"] == [code.value for code in ReasonCode]
+
+
+def test_message_without_a_code_from_an_older_agent_is_read_as_unknown() -> None:
+    detail = node_report(1, could_run=False, why_not="any message").to_detail()
+    assert parse_report(detail).resources["eip"].reason_code is ReasonCode.UNKNOWN

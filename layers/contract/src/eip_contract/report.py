@@ -72,7 +72,7 @@ class ResourceState:
     whether the resource would run on this node, given the chance; `next_node`, on which node it
     would run if the address's holder failed (without one, the node on which Pacemaker has it),
     empty for nowhere; it may be a remote node. If either is negative or unknown, `reason_code` is
-    the reason (None from an older agent), and `why_not` is a message that is only displayed. The
+    the reason (`UNKNOWN` from an older agent), and the message `why_not` is only displayed. The
     failover rules ignore these fields; readiness, failover requests and the quorum device use them.
 
     `claim` is the `seq` of the first report of a start, while it waits and while its failure
@@ -292,6 +292,8 @@ def _resource(p: Problems, where: str, value: Any) -> ResourceState:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
 
     code = optional("reason_code", p.text, NAME)
+    if code is None and raw.get("why_not") is not None:
+        code = ReasonCode.UNKNOWN.value  # An older agent has a reason, but no code for it.
     return ResourceState(
         state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
         for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),

@@ -28,8 +28,8 @@ _NODE_STATES = {
     "maintenance": ReasonCode.NODE_MAINTENANCE,
     "shutdown": ReasonCode.NODE_SHUTDOWN,
 }
-_COMMAND_CONSTRAINT_PREFIX = "cli-"
-"""Pacemaker's prefix for the IDs of the constraints that `crm_resource` creates."""
+_COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
+"""Pacemaker's prefixes for the IDs of the constraints that `crm_resource` creates."""
 
 
 class Reason(NamedTuple):
@@ -105,7 +105,7 @@ def _of_the_resource(root: ET.Element, top: ET.Element, node: str) -> Iterator[R
             )
     for ban in root.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
-            is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIX)
+            is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
             code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
             yield Reason(code, f"constraint {ban.get('id')} keeps {ban.get('resource')} off")
 

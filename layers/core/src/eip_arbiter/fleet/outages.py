@@ -112,8 +112,10 @@ def _of_the_service(case: Case, node: Node) -> Outage | None:
     if said.state in ("stopped", "failed"):
         return Outage(f"{node.name} {unfit(case, node) or f'does not run {resource}'}", since_ms)
     is_online = said.state == "started" and report.pacemaker_state == "online"
-    is_leaving = case.ordered.order or said.reason_code is ReasonCode.BANNED_BY_COMMAND
-    if is_online and said.could_run is False and not is_leaving:
+    # An unknown reason may be a planned move too, so it is no evidence of an outage.
+    planned = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
+    may_be_leaving = case.ordered.order or said.reason_code in planned
+    if is_online and said.could_run is False and not may_be_leaving:
         return Outage(f"{node.name} runs only a part of the service{says(said)}", 0)
     return None
 
