@@ -66,6 +66,10 @@ class Limit(Enum):
     UNCONFIRMED_START = 5, TIMING, "A start counts as a claim for {} s even if"
     UNANSWERED_CLAIM = 9, TIMING, "whose reports have not been recorded for more than {} s"
     START_RESERVE = 3, TIMING, "has waited until {} s before its timeout"
+    PATH_RECONNECT = 3, TIMING, "reaches AWS again within {} s after that path returns"
+    REPORT_DURING_MOVE = 3, TIMING, "A report from the first {} s after a grant"
+    FIRST_METADATA_READ = 1.5, TIMING, "A start needs up to {} s for its first read"
+    CLAIM_GAP = 5, TIMING, "After a gap of {} s between two reports"
     PATH_CUT = 20, TIMING, "does not count as silent for {} s"
 
     # Availability.

@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[2]
 PARTS = (".", "tests", "layers/contract/src", "layers/core/src", "node_agent/src")
 sys.path[:0] = [str(ROOT / part) for part in PARTS]
 
-from simulation import digests, mutants  # noqa: E402 - the path comes first
+from simulation import digests  # noqa: E402 - the path comes first
 from simulation.report import Summary, write_json  # noqa: E402
 from simulation.setup import Setup, make_setup, strangers_setup  # noqa: E402
 from simulation.shrink import shrink  # noqa: E402
@@ -73,6 +73,9 @@ def main() -> int:
     if arguments.diff is not None:
         return digests.diff(arguments.first, arguments.diff)
     if arguments.mutants:
+        # The planted bugs import the product's internals, which ordinary runs must not depend on.
+        from simulation import mutants  # noqa: PLC0415
+
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
     chosen = {"answer_ms": arguments.answer_ms, "calm_seconds": arguments.calm_seconds}
     changes = {name: value for name, value in chosen.items() if value is not None}

@@ -21,8 +21,6 @@ CALL_LIMITS = {
     "locate": RateLimit.EC2_LOOKUPS,
     "describe": RateLimit.EC2_DESCRIPTIONS,
 }
-UNHEARD_SECONDS = 5.0
-"""After a gap this long between two reports, a claim counts as a new one."""
 
 
 def not_to_an_untagged_node(watch: Watch, old: Address, after: Address) -> str | None:
@@ -99,7 +97,7 @@ class Sayings:
         now = self._watch.now
         before, since, said_at = self._same.get(node.instance_id, (None, now, now))
         # While none of its reports left, whom it could not reach may have come and gone.
-        if before != same or now - said_at > UNHEARD_SECONDS:
+        if before != same or now - said_at > Limit.CLAIM_GAP.seconds:
             since = now
         self._same[node.instance_id] = (same, since, now)
         # Between two reports that arrived it may have given up and begun again.

@@ -28,9 +28,6 @@ if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
 
-BOOT_SECONDS = 30.0
-"""The nodes of a run boot during this time, which disturbs their reports as a fault does."""
-
 LEAVES_REPORTS_ALONE = (
     "partition",
     "partition_one_way",
@@ -191,7 +188,6 @@ def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | N
         watch.disturbed.get(holder.instance_id, 0.0),
         watch.starts.get((holder.instance_id, old.resource), 0.0),
         weather.struck_at,
-        BOOT_SECONDS,
     )
     # One whose claim is kept back may have got the address since, by what it said before.
     unheard = holder.aws_cut or watch.world.region.keeps_back(holder.instance_id)

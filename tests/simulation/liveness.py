@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from simulation.watch import Watch
     from simulation.world import SimulatedCluster
 
-RECONNECT_SECONDS = 3.0
-"""A call that began while there was no way gives up, and another one is made."""
 NEVER = -1e9
 
 
@@ -219,7 +217,7 @@ def is_whole(watch: Watch, cluster: SimulatedCluster) -> bool:
 
 def is_well(node: Node) -> bool:
     """Whether a node's power, Pacemaker and agent, and its way to AWS, are all there."""
-    heard = not node.aws_cut and node.loop.now >= node.way_back_at + RECONNECT_SECONDS
+    heard = not node.aws_cut and node.loop.now >= node.way_back_at + Limit.PATH_RECONNECT.seconds
     return is_running(node) and heard
 
 

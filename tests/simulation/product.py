@@ -10,6 +10,10 @@ public interface between the agent and the arbiter.
 
 from __future__ import annotations
 
+from functools import cache
+from pathlib import Path
+
+import yaml
 from eip_agent.agent import Agent
 from eip_agent.answer.server import Handler
 from eip_agent.calls.aws import FUNCTION_SECONDS, Clock, Credentials, Keys
@@ -26,7 +30,13 @@ from eip_agent.remember.sight import NEVER, OPEN, Chance, PacemakerView, Sight
 from eip_agent.report import voter
 from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
-from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.arbitrate.announcing import (
+    ADDRESS_MOVED,
+    HEARTBEAT,
+    PROBLEM_BEGAN,
+    PROBLEM_ENDED,
+    Announcement,
+)
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_GLANCE_CONFIG, EC2_WATCH_CONFIG
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
@@ -81,9 +91,46 @@ from eip_arbiter.ports import (
     Tagged,
     Unregistered,
 )
+from eip_arbiter.problem import RUNBOOK, SEVERITIES
+from eip_arbiter.settings import read_settings
 from eip_arbiter.watch.watching import Watch
 from eip_contract.report import NodeReport
 from eip_contract.state_item import ClusterStatus
+
+_EVENT_TYPES = {
+    ADDRESS_MOVED: "moved",
+    HEARTBEAT: "heartbeat",
+    PROBLEM_BEGAN: "opened",
+    PROBLEM_ENDED: "resolved",
+}
+
+
+@cache
+def load_policy() -> Policy:
+    """Return the times that a function gets when the stack is deployed with its defaults."""
+    text = (Path(__file__).parents[2] / "template.yaml").read_text()
+    template = yaml.load(text, Loader=yaml.BaseLoader)  # noqa: S506 - it builds only strings
+    environment = dict.fromkeys(("STACK_NAME", "TABLE_NAME", "BUS_NAME"), "simulation") | {
+        "TOPIC_ARN": "arn:aws:sns:eu-central-1:123456789012:alerts",
+        "RUNBOOK_URL": "",
+        "DRIFT_SECONDS": template["Parameters"]["DriftSeconds"]["Default"],
+        "ROUTES": "no",
+        "ROUTES_ROLE": "",
+    }
+    return read_settings(environment).policy
+
+
+def describe_notification(notification: Announcement) -> dict[str, str | int]:
+    """Return a notification's fields for the digest.
+
+    The kind and severity of a problem are given by their rank, so that they can be renamed.
+    """
+    detail = notification.detail
+    fields: dict[str, str | int] = {"type": _EVENT_TYPES[notification.kind]}
+    if notification.kind in (PROBLEM_BEGAN, PROBLEM_ENDED):
+        fields["problem"] = list(RUNBOOK).index(detail["kind"])
+        fields["severity"] = SEVERITIES.index(detail["severity"])
+    return fields
 
 
 def get_incarnation(agent: Agent) -> int:

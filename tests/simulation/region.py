@@ -21,7 +21,7 @@ from simulation.clock import EPOCH_SECONDS, Loop
 from simulation.ec2 import ModelEc2
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.memory_store import MemoryStore, to_status
-from simulation.ports import EC2_CLIENT_SECONDS, FUNCTION_SECONDS, Ports
+from simulation.ports import FUNCTION_SECONDS, Ports
 from simulation.product import (
     ApiHandler,
     Arbiter,
@@ -29,10 +29,10 @@ from simulation.product import (
     Inspection,
     Kinds,
     MoveFailedError,
-    Policy,
     ReconcilerHandler,
     Settings,
     Snapshot,
+    load_policy,
 )
 from simulation.product import Watch as WatchFunction
 from simulation.region_ports import (
@@ -117,7 +117,7 @@ class Region:
         self._held: dict[str, list[Callable[[], None]]] = {}
         self._lags_since: dict[str, float] = {}
         self._statuses: dict[str, tuple[Snapshot | None, ClusterStatus | None]] = {}
-        self.policy = Policy(ec2_call_ms=int(EC2_CLIENT_SECONDS * 1000))
+        self.policy = load_policy()
         ports = RegionPorts(self)
         self._seen_by_watch: dict[str, Any] = {}
         self.arbiter = Arbiter(
@@ -163,7 +163,13 @@ class Region:
             log_refusal=lambda _message: None,
             sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
         )
-        self.call(lambda: handler(payload, self._context(request_id)), respond)
+
+        def handle() -> dict[str, Any]:
+            response = handler(payload, self._context(request_id))
+            self.watch.record("operator-response", outcome=response["outcome"])
+            return response
+
+        self.call(handle, respond)
 
     def publish_instance_state(self, instance_id: str, state: str) -> None:
         """Put EC2's notification of an instance's new state on the bus."""

@@ -35,6 +35,7 @@ from simulation.product import (
     Snapshot,
     Surveyed,
     Tagged,
+    describe_notification,
 )
 
 if TYPE_CHECKING:
@@ -198,7 +199,9 @@ class Notices:
         waiting, self._waiting = self._waiting, []
         for one in waiting:
             about = one.detail.get("resource") or one.detail.get("key", "")
-            self._region.watch.noticed(one.kind, one.detail.get("cluster_id", ""), about)
+            watch, cluster_id = self._region.watch, one.detail.get("cluster_id", "")
+            watch.record("alert", cluster=cluster_id, **describe_notification(one))
+            watch.noticed(one.kind, cluster_id, about)
         return True
 
 

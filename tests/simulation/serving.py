@@ -27,8 +27,6 @@ ONE_MOVE_PER_FAULT = "one move for a fault"
 """The name under which the summary counts the runs in which `i7_moves` applied."""
 STAYS_WELL_SECONDS = 20.0
 """A run ends once everything has been healthy for this long."""
-TOKEN_READ_SECONDS = 1.5
-"""A start needs this long for its first read of the metadata service."""
 
 SEVERAL_IN_ONE = (
     "partition_flapping",
@@ -173,7 +171,7 @@ def i6_what_was_put_here_starts(watch: Watch, node: Node, resource: str) -> str 
     ours = here and address.holder == node.instance_id and address.phase is Phase.SETTLED
     journal = [x for x in ec2.journal if x.allocation_id == address.allocation_id]
     put = [x.at for x in journal if x.is_move]
-    if not ours or not put or put[-1] <= began + TOKEN_READ_SECONDS:
+    if not ours or not put or put[-1] <= began + Limit.FIRST_METADATA_READ.seconds:
         return None
     ledger = watch.allowances
     is_overlay = address.private_ip_index is None

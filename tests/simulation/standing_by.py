@@ -124,5 +124,5 @@ def _is_cut_by_arriving_ip(watch: Watch, node: Node, since: float) -> bool:
         and ec2.locate(landing.allocation_id) == landing.after
         for landing in ec2.journal
     )
-    is_cut = not node.cuts_from_aws and watch.now < node.way_back_at + liveness.RECONNECT_SECONDS
+    is_cut = not node.cuts_from_aws and watch.now < node.way_back_at + Limit.PATH_RECONNECT.seconds
     return has_new_ip and is_cut and liveness.is_running(node)

@@ -205,7 +205,6 @@ class ToldByRegion(Watch):
 
     def noticed(self, kind: str, cluster_id: str, resource: str) -> None:
         """A notice goes out to people."""
-        self.record("alert", cluster=cluster_id)
         self.notices[kind, cluster_id, resource, int(self.now // MINUTE_SECONDS)] += 1
 
     def new_table(self) -> None:

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from simulation.world import SimulatedCluster
 
 
-UNHEARD_SECONDS = 3.0
-"""A grant settles within two, and EventBridge's stamps have whole seconds."""
 REAL_QUORUM = ("majority", "device")
 
 
@@ -157,7 +155,7 @@ def died_unheard(watch: Watch, cluster: SimulatedCluster, resource: str) -> bool
         return False
     granted_at, _ = watch.last_granted.get(address.allocation_id, (0.0, None))
     until_the_grant = granted_at - Limit.MOVE_DEADLINE.seconds
-    return until_the_grant < heard.at < granted_at + UNHEARD_SECONDS
+    return until_the_grant < heard.at < granted_at + Limit.REPORT_DURING_MOVE.seconds
 
 
 def holders(watch: Watch) -> list[tuple[str, str, str | None, int]]:

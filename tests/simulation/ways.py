@@ -15,7 +15,6 @@ from lab.limits import Allowance, Limit
 from simulation.ec2 import Landing
 from simulation.node import Node
 from simulation.product import Address, Association, Phase, Snapshot
-from simulation.truth import UNHEARD_SECONDS
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
@@ -79,8 +78,9 @@ def i2_mute_by_a_move_to_it(
         return None
     heard = watch.heard.get(holder.instance_id)
     granted_at, _ = watch.last_granted.get(last.allocation_id, (0.0, None))
-    long_ago = watch.now - held_ms / 1000 - Limit.MOVE_DEADLINE.seconds + 1.0
-    if heard is None or not long_ago <= heard.at <= granted_at + UNHEARD_SECONDS:
+    long_ago = watch.now - held_ms / 1000 - Limit.MOVE_DEADLINE.seconds
+    long_ago += Allowance.EVENT_TIMESTAMP.seconds
+    if heard is None or not long_ago <= heard.at <= granted_at + Limit.REPORT_DURING_MOVE.seconds:
         return None
     what = f"{held_ms} ms after {last.resource} came there"
     return f"R070 took {old.resource} off {holder.key}, {what}"

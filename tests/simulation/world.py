@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from lab.limits import Limit
 from simulation import clock, operators, truth
 from simulation.acts import Scene
 from simulation.clock import Loop
@@ -204,7 +205,9 @@ class World:
         )
         self.region.calm_from = setup.calm_from
         self.region.skews = setup.skews
-        self.region.set_policy(answer_ms=setup.answer_ms)
+        # Most runs keep the shipped default, so that the checks notice if it changes.
+        if setup.answer_ms != 1000 * Limit.RESPONSE.seconds:
+            self.region.set_policy(answer_ms=setup.answer_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
         self.strangers = [Strangers(self, setup)] if setup.strangers else []
