@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from eip_contract.answer import DENIED
 
+from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision.case import Case
 from eip_arbiter.decision.outcome import Note
 from eip_arbiter.decision.snapshot import Address, Node
@@ -29,10 +30,10 @@ def _dry_run(ec2: Preflight, address: Address, node: Node) -> str | None:
     return ec2.dry_run(address.allocation_id, node.interface_id, private_ip, node.sole_instance)
 
 
-def without_mended(case: Case, ec2: Preflight) -> Note | None:
-    """Ends the refusal of a node that EC2 would take now, while it still refuses the holder.
+def find_accepted_node(case: Case, ec2: Preflight) -> str | None:
+    """Return a node that EC2 denied earlier and would accept now, while it still denies the holder.
 
-    A dry run that would say yes to the holder too does not see the reason, and proves nothing.
+    A dry run that also accepts the holder does not see the reason, and proves nothing.
     """
     address, nodes = case.address, case.snapshot.nodes
     denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
@@ -41,12 +42,24 @@ def without_mended(case: Case, ec2: Preflight) -> Note | None:
     try:
         if not _dry_run(ec2, address, case.holder):
             return None
-        mended = next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
+        return next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
     except MoveFailedError:
         return None  # The dry runs were inconclusive. The next check repeats them.
-    answers = {i: answer for i, answer in address.answers.items() if i != mended}
-    sentence = f"EC2 would move {address.public_ip} to {case.name(mended)} now"
-    return Note("R031", sentence, (), answers, address.order) if mended else None
+
+
+def lift_denial(arbiter: Arbiter, case: Case, instance_id: str) -> None:
+    """Allow a node that EC2 denied earlier to claim the address again.
+
+    The denied move is retried every 2 s, and each retry changes the state. The state is therefore
+    read again, because a commit on the state from before the dry runs would often fail.
+    """
+    state = arbiter.store.read(case.snapshot.cluster_id)
+    address = state.addresses.get(case.address.resource) if state else None
+    if state is None or address is None or address.term != case.address.term:
+        return
+    answers = {i: answer for i, answer in address.answers.items() if i != instance_id}
+    message = f"EC2 would move {address.public_ip} to {case.name(instance_id)} now"
+    arbiter.commit(state, address, Note("R031", message, (), answers, address.order))
 
 
 @dataclass

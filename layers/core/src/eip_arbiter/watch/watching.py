@@ -19,7 +19,7 @@ from eip_arbiter.fleet.clusters import Cluster, FleetReader, Judge, Read
 from eip_arbiter.looks import Preflight, Seen
 from eip_arbiter.problem import AT_RISK, DOWN
 from eip_arbiter.watch.comparing import Tags, as_tagged, put_in_place, read_tags
-from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, without_mended
+from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals, find_accepted_node, lift_denial
 from eip_arbiter.watch.telling import told, untold
 
 RUN_MS = 40_000
@@ -152,8 +152,8 @@ class _Run:
         rehearsals, words = self.rehearsals if is_its_turn else Rehearsals(preflight, left=0), {}
         for resource, address in snapshot.addresses.items():
             case = Case(snapshot, address, arbiter.policy, arbiter.clock())
-            if note := without_mended(case, preflight):
-                arbiter.commit(snapshot, address, note)
+            if instance_id := find_accepted_node(case, preflight):
+                lift_denial(arbiter, case, instance_id)
             if word := rehearsals.look(case, surveyed, before.ec2.get(resource)):
                 words[resource] = word
         return snapshot, replace(before, ec2=words, tags=before.tags if waits is None else waits)
