@@ -1,6 +1,6 @@
 """The events that EventBridge and the function URL pass to the arbitration handler.
 
-Times are seconds since the start of the run.
+Reports are given as JSON objects. Times are seconds since the start of the run.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from eip_contract.envelope import source_for
-from eip_contract.report import DETAIL_TYPE, NodeReport
+from eip_contract.report import DETAIL_TYPE
 from lambda_context import ACCOUNT, REGION
 
 from simulation.clock import EPOCH_SECONDS
@@ -19,14 +19,14 @@ from simulation.clock import EPOCH_SECONDS
 Event = dict[str, Any]
 
 
-def report_event(report: NodeReport, at: float) -> Event:
+def report_event(report: Event, at: float) -> Event:
     """Return the event for a report that EventBridge accepted at the given time."""
     return {
         "detail-type": DETAIL_TYPE,
-        "source": source_for("aws", REGION, ACCOUNT, report.instance_id),
+        "source": source_for("aws", REGION, ACCOUNT, report["instance_id"]),
         "account": ACCOUNT,
         "time": _timestamp(int(at + EPOCH_SECONDS)),
-        "detail": report.to_detail(),
+        "detail": report,
     }
 
 
@@ -41,15 +41,15 @@ def instance_state_event(instance_id: str, state: str, at: float) -> Event:
     }
 
 
-def url_request(report: NodeReport, at: float) -> Event:
+def url_request(report: Event, at: float) -> Event:
     """Return the request for a report that a node signed and sent to the function URL."""
-    session = f"arn:aws:sts::{ACCOUNT}:assumed-role/node/{report.instance_id}"
+    session = f"arn:aws:sts::{ACCOUNT}:assumed-role/node/{report['instance_id']}"
     return {
         "requestContext": {
             "authorizer": {"iam": {"userArn": session}},
             "timeEpoch": int((at + EPOCH_SECONDS) * 1000),
         },
-        "body": json.dumps(report.to_detail()),
+        "body": json.dumps(report),
     }
 
 

@@ -264,17 +264,21 @@ class Region:
         is_newer = self.newer == versions.STACK
         return versions.from_newer_stack(snapshot) if is_newer else to_status(snapshot)
 
-    def _as_read(self, report: NodeReport) -> NodeReport:
-        return versions.from_newer_agents(report) if self.newer == versions.AGENTS else report
+    def _to_json(self, report: NodeReport) -> dict[str, Any]:
+        is_newer = self.newer == versions.AGENTS
+        return versions.from_newer_agents(report) if is_newer else report.to_detail()
 
     def deliver(self, report: NodeReport) -> None:
         """A report comes in now, whatever the weather."""
-        self.invoke(self._handler_for(lambda_events.report_event(report, self.loop.now)), retries=0)
+        self.invoke(
+            self._handler_for(lambda_events.report_event(self._to_json(report), self.loop.now)),
+            retries=0,
+        )
 
     def report(self, report: NodeReport) -> None:
         """A node's report reaches the bus."""
         self.watch.reported(self.watch.node(report.instance_id), report)
-        event = lambda_events.report_event(self._as_read(report), self.loop.now)
+        event = lambda_events.report_event(self._to_json(report), self.loop.now)
         handle = self._handler_for(event)
         if report.instance_id in self._held:
             self._held[report.instance_id].append(handle)
@@ -290,7 +294,7 @@ class Region:
         self.watch.reported(self.watch.node(report.instance_id), report)
         if self.keeps_back(report.instance_id):
             return  # what keeps a node's words back does so on every way
-        handle = self._handler_for(lambda_events.url_request(self._as_read(report), self.loop.now))
+        handle = self._handler_for(lambda_events.url_request(self._to_json(report), self.loop.now))
 
         def done(response: Any, _invocation: Invocation) -> None:
             self.loop.at(0.01, lambda: answered(self._status_in(response)))
@@ -304,7 +308,9 @@ class Region:
         sent_at = self.watch.sent.get((report.instance_id, report.incarnation, report.seq))
         if sent_at is None:
             return  # it never left its node
-        self.invoke(self._handler_for(lambda_events.report_event(report, sent_at)), retries=0)
+        self.invoke(
+            self._handler_for(lambda_events.report_event(self._to_json(report), sent_at)), retries=0
+        )
 
     def _status_in(self, response: Any) -> ClusterStatus | None:
         """Return the state in a response of the function URL, or None for an error."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from eip_contract import state_item as key
-from eip_contract.report import NodeReport, parse_report
+from eip_contract.report import NodeReport
 
 from simulation.memory_store import read_item
 from simulation.product import Snapshot, from_snapshot
@@ -15,14 +15,14 @@ STACK, AGENTS = "stack", "agents"
 ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}
 
 
-def from_newer_agents(report: NodeReport) -> NodeReport:
-    """What the arbiter reads of a report, if every second node has a newer agent."""
-    if int(report.instance_id[-1], 16) % 2:
-        return report
+def from_newer_agents(report: NodeReport) -> dict[str, Any]:
+    """Return a report's JSON, if every second node has a newer agent."""
     detail = report.to_detail()
+    if int(report.instance_id[-1], 16) % 2:
+        return detail
     resources = detail.pop("resources")
     suspects = [_with_more(suspect) for suspect in detail["suspects"]]
-    return parse_report(_with_more(detail) | {"resources": _each(resources), "suspects": suspects})
+    return _with_more(detail) | {"resources": _each(resources), "suspects": suspects}
 
 
 def from_newer_stack(snapshot: Snapshot) -> key.ClusterStatus:

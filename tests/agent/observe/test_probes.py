@@ -10,6 +10,7 @@ import pytest
 from agent.conclude.test_view import sight
 from agent.observe.cib_files import EIP, TOOLS
 from agent.observe.cibs import cib, group, primitive, ran
+from eip_agent.calls.system import System
 from eip_agent.conclude.view import SETTLING_SECONDS
 from eip_agent.observe.looking import Looking
 from eip_agent.observe.probes import UNPROBED_SECONDS, Probes
@@ -145,9 +146,10 @@ def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, cibadmin: str, patience: float
 ) -> None:
     now = [100.0]
-    monkeypatch.setattr("eip_agent.observe.probes.time.monotonic", lambda: now[0])
+    system = System()
+    monkeypatch.setattr(system, "monotonic", lambda: now[0])
     settings = replace(SETTINGS, cibadmin=cibadmin)
-    probes = Probes(settings)
+    probes = Probes(settings, system)
     cluster.remembers("")
     for later, role in ((0.0, "unknown"), (patience - 1, "unknown"), (1.0, "stopped")):
         now[0] += later
