@@ -241,6 +241,7 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
         ({"status": status(ME, answers={PEER: Answer("split")})}, (), (), 1.0),
         ({"status": status(PEER, answers={ME: Answer("split")})}, (), (), 10.0),
         ({"status": status(ME, phase="moving")}, (), (), 1.0),
+        ({"status": status(ME, phase="moving", target_stopped=True)}, (), (), 10.0),
         ({"status": status(PEER, phase="moving")}, (), (), 10.0),
     ],
 )

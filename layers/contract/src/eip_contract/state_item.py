@@ -67,6 +67,9 @@ NO_PRIVATE_IP = -1
 KIND = "kd"
 """How AWS has the address; not there of an Elastic IP."""
 
+TARGET_STOPPED = "ts"
+"""True if the target of an unfinished move was last known not to run the service."""
+
 ORDER = "o"
 ANSWERS = "an"
 """By instance id, the fields of an `Answer`; not there while nobody asks."""
@@ -99,6 +102,7 @@ class AddressStatus:
     allocation_id: str = ""
 
     answers: Mapping[str, Answer] = field(default_factory=dict)
+    target_stopped: bool = False
 
     @property
     def is_contested(self) -> bool:
@@ -313,6 +317,7 @@ def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
         order_force=bool(order.get(ORDER_FORCE, False)),
         private_ip_index=_number(raw.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_text(raw.get(ALLOCATION, "")),
+        target_stopped=bool(raw.get(TARGET_STOPPED, False)),
         answers={
             instance: Answer(_text(reason), *map(_number, numbers[:3]))
             for instance, (reason, *numbers) in raw.get(ANSWERS, {}).items()

@@ -95,12 +95,16 @@ def is_urgent(s: Sight, report: NodeReport) -> bool:
 def _is_challenged(s: Sight) -> bool:
     """Return True if an address of this node is contested, or its move needs a report to resume.
 
-    A move to a node that does not run the resource can wait indefinitely, so it is not urgent.
+    A move to a stopped node can wait indefinitely, so it is not urgent until the resource starts.
     """
+
+    def is_waiting(address: AddressStatus) -> bool:
+        is_running = resource_state(s, address.resource) in ("starting", "started")
+        return address.target_stopped and not is_running
+
     addresses = s.status.addresses.values() if s.status else ()
     return any(
-        each.is_contested
-        or (each.phase != SETTLED and resource_state(s, each.resource) != "stopped")
+        each.is_contested or (each.phase != SETTLED and not is_waiting(each))
         for each in addresses
         if each.holder == s.instance_id
     )

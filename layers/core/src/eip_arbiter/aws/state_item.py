@@ -125,7 +125,7 @@ ADDRESS = Codec(
     denials="dn",
     denied_term="no",
     throttled=Key("tu", bool),
-    target_stopped="ts",
+    target_stopped=key.TARGET_STOPPED,
     found_at_ms="fa",
     foreign="fo",
 )
