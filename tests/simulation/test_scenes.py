@@ -41,12 +41,11 @@ def test_a_target_that_dies_at_once_leaves_no_ban_of_a_node_that_did_not_see_the
 def test_what_a_crashed_pacemaker_has_yet_to_look_at_is_not_given_up() -> None:
     """It looks only once a start on n2 has ended. That start waits, since no node is heard."""
     crashed = scene(
-        *(1, 140.0),
-        Fault("cut_aws", 20.0, 88.0, 0, 0, 0.5),
-        Fault("cut_aws", 20.0, 85.0, 0, 1, 0.5),
-        Fault("cut_aws", 20.0, 88.0, 0, 2, 0.5),
-        # By now, every node's attribute shows that the arbiter does not receive its reports.
-        Fault("kill_pacemaker", 80.0, 1.5, 0, 0, 0.5),
+        *(1, 110.0),
+        Fault("cut_aws", 20.0, 58.0, 0, 0, 0.5),
+        Fault("cut_aws", 20.0, 55.0, 0, 1, 0.5),
+        Fault("cut_aws", 20.0, 58.0, 0, 2, 0.5),
+        Fault("kill_pacemaker", 50.0, 1.5, 0, 0, 0.5),
     )
     assert not run(crashed).violations
     with planted("unprobed_counts_as_stopped"):

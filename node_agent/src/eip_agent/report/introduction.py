@@ -29,6 +29,7 @@ class Introduction:
         self._settings, self._run, self._say = settings, attrd_updater, say
         self._cibadmin, self._was_blind = cibadmin, False
         self._tried_at, self._lost_at, self._ban, self._trouble = NEVER, NEVER, (False, False), ""
+        self._written_as_heard = False
 
     def step(self, s: Sight) -> None:
         """One look."""
@@ -44,9 +45,14 @@ class Introduction:
         self._was_blind = bool(s.pacemaker_trouble) or (self._was_blind and not is_seen_now(s))
         if not is_seen_now(s) or (shown, ban) == ((not lost, heard), self._ban):
             self._tried_at = NEVER
-        elif ban != self._ban or s.now - self._tried_at >= _AGAIN_SECONDS:
+        elif (
+            ban != self._ban
+            or heard != self._written_as_heard
+            or s.now - self._tried_at >= _AGAIN_SECONDS
+        ):
             # Pacemaker writes only a value that is new, even if a join has lost the old one.
             value = LOST if lost else f"{s.instance_id}@{s.now:.0f}{'' if heard else UNHEARD}"
+            self._written_as_heard = heard
             self._tried_at, before = s.now, self._trouble
             self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
             self._ban = self._ban if self._trouble else ban
