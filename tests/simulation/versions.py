@@ -22,7 +22,7 @@ def from_newer_agents(report: NodeReport) -> dict[str, Any]:
         return detail
     resources = detail.pop("resources")
     suspects = [_with_more(suspect) for suspect in detail["suspects"]]
-    return _with_more(detail) | {"resources": _each(resources), "suspects": suspects}
+    return {**_with_more(detail), "resources": _each(resources), "suspects": suspects}
 
 
 def from_newer_stack(snapshot: Snapshot) -> key.ClusterStatus:

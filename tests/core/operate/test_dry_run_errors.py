@@ -7,7 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from botocore.awsrequest import AWSResponse, HeadersDict
+from botocore.awsrequest import AWSResponse
+from botocore.compat import HTTPHeaders
 from core.arbitrate.moving import ASSOCIATE
 from core.harness import Cluster
 from core.local import Local, client
@@ -109,7 +110,7 @@ def test_unreadable_response_to_a_dry_run_is_inconclusive(
     aws: EmbeddedAws, status: int, body: bytes
 ) -> None:
     ec2 = client(aws, "ec2", EC2_CONFIG)
-    response = AWSResponse("", status, HeadersDict(), SimpleNamespace(stream=lambda: [body]))
+    response = AWSResponse("", status, HTTPHeaders(), SimpleNamespace(stream=lambda: [body]))
     ec2.meta.events.register("before-send", lambda **_: response)
     with pytest.raises(MoveFailedError) as error:
         Ec2Addresses(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
