@@ -14,7 +14,7 @@ import jsonschema
 from hypothesis import strategies as st
 
 KNOWN = {
-    *("$schema", "title", "description", "type", "const", "enum", "anyOf", "pattern"),
+    *("$schema", "title", "description", "examples", "type", "const", "enum", "anyOf", "pattern"),
     *("minimum", "maximum", "items", "minItems", "maxItems", "properties", "required"),
     *("propertyNames", "additionalProperties", "maxProperties", "if", "then", "else"),
 }

@@ -150,11 +150,12 @@ def _collect_seldom() -> None:
 
 
 def one(seed: int, make: Make) -> Result:
-    """One seed's result; a bug of the simulation itself is told with its seed."""
+    """Run one seed. A crash counts as a violation, so that it does not end a long run."""
+    setup = make(seed)
     try:
-        return run(make(seed))
-    except Exception as error:
-        raise RuntimeError(f"seed {seed} could not be run") from error
+        return run(setup)
+    except Exception as error:  # noqa: BLE001 - running the seed with --timeline shows the traceback
+        return Result(setup, violations=[f"0 s: crash: {error!r}"])
 
 
 def _setup(make: Make, changes: Mapping[str, Any], seed: int) -> Setup:

@@ -55,6 +55,9 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
     """
     node, counts = watch.node(order.target), watch.world.result.counts
     cluster = watch.cluster_of(node)
+    if resource not in node.peer.resources:  # A tag has given the IP a name that Pacemaker lacks.
+        counts["order taken back, or its target could not serve"] += 1
+        return
     group = cluster.pacemaker.configuration.group or (resource,)
     is_void = order.id in watch.cancelled or order.id not in watch.orders_taken
     has_failed = not node.could_run(resource) and not any(map(node.owes, group))
