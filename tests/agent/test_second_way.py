@@ -49,8 +49,12 @@ def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode)
     node.start()
     node.region.dead = ("events",)
     before = len(node.region.by_url)
-    wait_until(lambda: len(node.region.by_url) > before + 1, "they go by the other way")
-    assert node.region.by_url[-1].cause == "heartbeat"
+
+    def count_heartbeats() -> int:
+        """Other reports can come in between, because the agent has only just started."""
+        return sum(report.cause == "heartbeat" for report in node.region.by_url[before:])
+
+    wait_until(lambda: count_heartbeats() > 1, "heartbeats arrive via the function URL")
     assert "Publishing fails" in node.log()
     node.region.dead = ()
     wait_until(lambda: "Publishing succeeds again" in node.log(), "EventBridge is back")
