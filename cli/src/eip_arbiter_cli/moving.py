@@ -18,7 +18,8 @@ from eip_arbiter_cli.remote import ControlPlane, ForceRequiredError, who
 
 _WAIT_SECONDS = 620
 """A little longer than an order stands, so that its end is seen."""
-_CALM_SECONDS = 15.0
+# An agent pauses for up to 10 s between two scheduler queries, and a busy node may need two.
+_CALM_SECONDS = 40.0
 """Twice as long as the nodes take after a move to say where Pacemaker would start it next."""
 _GOOD_LOOKS = 3
 """In a row: right after a move, the nodes still say what their schedulers said before it."""
