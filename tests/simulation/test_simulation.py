@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from simulation.digests import RECORDED_SEEDS, describe_changes, read_digests
 from simulation.mutants import MUTANTS, catch, caught_by
 from simulation.setup import make_setup
 from simulation.world import Result, run
@@ -25,6 +26,19 @@ def results() -> list[Result]:
 def test_no_invariant_breaks(results: list[Result]) -> None:
     broken = {r.setup.seed: r.violations[:2] for r in results if r.violations}
     assert not broken, "see python -m simulation --first SEED --seeds 1"
+
+
+def test_seeds_match_their_recorded_digests(results: list[Result]) -> None:
+    changes = describe_changes(results, read_digests())
+    assert not changes, changes
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_remaining_seeds_match_their_recorded_digests() -> None:
+    remaining = [run(make_setup(seed)) for seed in RECORDED_SEEDS if seed > SEEDS]
+    changes = describe_changes(remaining, read_digests())
+    assert not changes, changes
 
 
 def test_the_runs_were_worth_their_time(results: list[Result]) -> None:
