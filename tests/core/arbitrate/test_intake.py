@@ -89,3 +89,11 @@ def test_malformed_events_are_told_by_themselves_while_they_are_few(door: Door) 
     assert not door.intake.is_told("a")
     assert door.intake.is_told("b")
     assert "1 rejected events of a dropped" in door.told[0][1]
+
+
+def test_delayed_reports_do_not_make_current_reports_count_as_a_flood() -> None:
+    """After an outage, EventBridge delivers old reports between the current ones."""
+    limiter = Intake(clock=lambda: builders.NOW, tell=lambda _reason, _message: None)
+    for number in range(10):
+        assert not limiter.drops(builders.node_report(1, seq=1_000 + number))
+        limiter.drops(builders.node_report(1, seq=1 + number))

@@ -51,10 +51,13 @@ class Intake:
     def drops(self, report: NodeReport) -> bool:
         """Whether this report is dropped."""
         sender = self._sender(report.instance_id)
-        before, sender.newest = sender.newest, (report.incarnation, report.seq)
+        before, current = sender.newest, (report.incarnation, report.seq)
         sent = 1 if before is None else OUT_OF_ORDER
-        if before and before[0] == report.incarnation and before[1] < report.seq:
-            sent = report.seq - before[1]
+        if before and before[0] == report.incarnation:
+            sent = report.seq - before[1] if before < current else OUT_OF_ORDER
+            # After a delayed report, the next one would otherwise count for all those in between.
+            current = max(before, current)
+        sender.newest = current
         return self._is_too_much(sender, sent, f"reports of {report.instance_id}")
 
     def is_told(self, source: str) -> bool:
