@@ -231,7 +231,7 @@ def is_sent(watch: Watch, old: Address, after: Address) -> bool:
     node = watch.node(after.holder or "")
     group = [address_of(watch, node.cluster_id, r) for r in node.cluster.configuration.group]
     return any(a.order and a.order.target == after.holder for a in (old, *group)) or any(
-        other.holder == after.holder and other.changed_at_ms > old.changed_at_ms
+        other.holder == after.holder and other.granted_at_ms > old.granted_at_ms
         for other in group
         if other.resource != old.resource
     )
