@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
@@ -62,6 +63,7 @@ class Node:
 
         self.troubles: dict[str, list[str]] = {}
         self._plain_running: set[str] = set()
+        self._stop_counts = Counter[str]()
         self.resource_agent = ResourceAgent(
             self.loop, self.resources, self._ask, self.metadata_ips, self._executor
         )
@@ -181,9 +183,12 @@ class Node:
         if self.is_plain(resource):
             self._run_plain(resource, action, done)
             return None
-        marked = self.resource_agent.marked(resource)
+        was_marked, stop_count = self.resource_agent.marked(resource), self._stop_counts[resource]
 
         def told(code: int) -> None:
+            # After a crash, a stop by the old Pacemaker can overlap a probe by the new one. The
+            # probe is then right to find the resource stopped.
+            marked = was_marked and self._stop_counts[resource] == stop_count
             if code != KILLED:
                 self.region.watch.operation(self, resource, action, code, marked=marked)
             done(code)
@@ -289,6 +294,7 @@ class Node:
 
         def serve() -> None:
             if request["op"] == "stop":
+                self._stop_counts[str(request["resource"])] += 1
                 self.region.watch.asked_to_stop(self, str(request["resource"]))
             reply = agent.handle(request, lambda: not answers)
             answer(json.dumps(dict(reply), separators=(",", ":")))
