@@ -44,10 +44,10 @@ outage: $(VENV)/.lab packages ## Replay an AWS outage on a real cluster (root): 
 matrix: $(VENV)/.lab ## Test the package and a failover on other Debian releases (root, debootstrap): ARGS="--releases sid"
 	@$(PY) -m lab.matrix $(ARGS)
 
-test: $(VENV)/.dev ## Test the product in two minutes; one file or test: ARGS=tests/core/test_settings.py
+test: $(VENV)/.dev ## Test the product in about five minutes; one file or test: ARGS=tests/core/test_settings.py
 	@$(PYTEST) $(if $(NAMED),,-m quick -n 3) $(ARGS)
 
-test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (25 min); real clusters and the browser need `make packages`
+test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (about 50 min); real clusters and the browser need `make packages`
 	@$(if $(NAMED),:,$(PYTEST) -m "not quick" -n 4 $(ARGS))
 	@$(if $(NAMED),:,cd tests && ../$(PY) -m planted_bugs)
 

@@ -88,5 +88,5 @@ def pytest_terminal_summary(
     if _only_quick(config):
         terminalreporter.write_line(
             "Not run: long tests, most real clusters, and the tests of the tools, the docs and the "
-            "packages. `make test-all` runs them (25 min)."
+            "packages. `make test-all` runs them (about 50 min)."
         )
