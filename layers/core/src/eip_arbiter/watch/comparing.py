@@ -77,9 +77,10 @@ def as_tagged(
 
 
 def elsewhere(case: Case, places: Places) -> str:
-    """Where EC2 has it instead; "" also after a change, since EC2's descriptions come late.
+    """Describe where EC2 has a misplaced address, or return "" if it is not known to be misplaced.
 
-    While a move waits, the address is misplaced if it has reached the stopped target.
+    The result is "" shortly after a change, because EC2's descriptions lag behind. While a move
+    waits, the address is misplaced if it has reached the stopped target.
     """
     address, holder, index = case.address, case.holder, case.address.private_ip_index
     is_young = case.now_ms - address.changed_at_ms < DESCRIBED_LATE_MS
