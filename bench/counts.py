@@ -19,6 +19,8 @@ def counts() -> dict[str, int]:
     calls = watch(CLUSTERS)["calls"]
     return {
         "a calm report, bytes": len(json.dumps(report, separators=(",", ":"))),
-        "the answer to it by the function's URL, bytes": len(url_answer.of_state(snapshot)["body"]),
+        "the answer to it by the function's URL, bytes": len(
+            url_answer.build_state_response(snapshot)["body"]
+        ),
         **{f"{name} of a look at {CLUSTERS:,} clusters": calls[name] for name in sorted(calls)},
     }

@@ -10,11 +10,11 @@ from typing import Any
 
 import builders
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.intake import Intake
+from eip_arbiter.arbitrate.intake import ReportLimiter
 from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.snapshot import Snapshot
-from eip_arbiter.ports import Committed, LostRace
-from eip_contract.envelope import parse_envelope, source_for
+from eip_arbiter.decision.snapshot import ClusterState
+from eip_arbiter.ports import Committed, Conflict
+from eip_contract.envelope import build_event_source, parse_envelope
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from silent import Silent
 
@@ -24,19 +24,19 @@ ACCOUNT, REGION = "123456789012", "eu-central-1"
 class _AtTheDoor:
     """A store that takes the report in and ends the decision where AWS would be called."""
 
-    def __init__(self, snapshot: Snapshot) -> None:
+    def __init__(self, snapshot: ClusterState) -> None:
         self._snapshot = snapshot
         self.commits = 0
 
     def record_report(self, report: NodeReport, received_at_ms: int, late_ms: int) -> Committed:
         node = self._snapshot.nodes[report.instance_id]
-        heard = replace(node, report=LastReport.of(report, received_at_ms, late_ms))
+        heard = replace(node, report=LastReport.from_report(report, received_at_ms, late_ms))
         nodes = {**self._snapshot.nodes, report.instance_id: heard}
         return Committed(replace(self._snapshot, nodes=nodes))
 
-    def commit(self, *_: object) -> LostRace:
+    def commit(self, *_: object) -> Conflict:
         self.commits += 1
-        return LostRace()
+        return Conflict()
 
 
 class _Silent:
@@ -52,7 +52,7 @@ def event_of(report: NodeReport) -> dict[str, Any]:
         "version": "0",
         "id": "event-1",
         "detail-type": DETAIL_TYPE,
-        "source": source_for("aws", REGION, ACCOUNT, report.instance_id),
+        "source": build_event_source("aws", REGION, ACCOUNT, report.instance_id),
         "account": ACCOUNT,
         "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(builders.NOW // 1000)),
         "region": REGION,
@@ -86,18 +86,18 @@ def failover() -> Callable[[], object]:
 
 def dropped() -> Callable[[], object]:
     """One more report of a node that floods the arbiter."""
-    intake = Intake(clock=lambda: builders.NOW, tell=lambda _reason, _sentence: None)
+    intake = ReportLimiter(clock=lambda: builders.NOW, tell=lambda _reason, _sentence: None)
     event = event_of(builders.node_report(1, state="started"))
 
     def drop() -> bool:
-        return intake.drops(parse_envelope(event).report)
+        return intake.should_drop(parse_envelope(event).report)
 
     while not drop():
         pass
     return drop
 
 
-def _work(snapshot: Snapshot, report: NodeReport) -> tuple[Callable[[], object], _AtTheDoor]:
+def _work(snapshot: ClusterState, report: NodeReport) -> tuple[Callable[[], object], _AtTheDoor]:
     store, event = _AtTheDoor(snapshot), event_of(report)
     arbiter = Arbiter(
         store=store,  # type: ignore[arg-type] # the two calls that a decision gets to
@@ -106,11 +106,11 @@ def _work(snapshot: Snapshot, report: NodeReport) -> tuple[Callable[[], object],
         telemetry=_Silent(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
-        announcer=Silent(),
+        notifier=Silent(),
     )
 
     def take_in() -> None:
         envelope = parse_envelope(event)
-        arbiter.on_report(envelope.report, envelope.said_at_ms)
+        arbiter.on_report(envelope.report, envelope.sent_at_ms)
 
     return take_in, store

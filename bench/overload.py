@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import builders
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 from bench.ways import SETTLED_SECONDS, _timed
@@ -96,7 +96,7 @@ class Crowd:
 
     def _report(self, cluster_id: str, node: Node, number: int, rate: float) -> None:
         client = self._aws.client("events", node.principal)
-        source = source_for("aws", self._aws.region, self._aws.account_id, node.instance_id)
+        source = build_event_source("aws", self._aws.region, self._aws.account_id, node.instance_id)
         began = time.monotonic()
         for seq in itertools.count():
             if self._over.wait(max(0.0, began + seq / rate - time.monotonic())):

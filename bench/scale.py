@@ -14,11 +14,11 @@ import builders
 from botocore.parsers import create_parser
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.decision.snapshot import Node
-from eip_arbiter.ports import Association, Surveyed, Tagged
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.ports import Association, TaggedAddresses, TagScan
+from eip_arbiter.watch.watching import Reconciler
 from eip_contract.state_item import to_attribute
 from moto import mock_aws
 from silent import Silent
@@ -40,7 +40,11 @@ class Aws:
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
-        plain = {**shape.from_snapshot(snapshot), shape.ALARMS: {}, shape.EVIDENCE: {}}
+        plain = {
+            **shape.encode_state_for_nodes(snapshot),
+            shape.CHALLENGES: {},
+            shape.INSTANCE_EVENTS: {},
+        }
         self._state = json.dumps({name: to_attribute(value) for name, value in plain.items()})
 
     def _own(self, text: str, cluster: str) -> str:
@@ -69,7 +73,7 @@ class Aws:
         self.made["PutItem"] += 1
         return {}
 
-    def surveyed(self) -> Surveyed:
+    def scan_tags(self) -> TagScan:
         """As `looks.Preflight` says."""
         found = {}
         for cluster in self.names:
@@ -77,10 +81,10 @@ class Aws:
             interface_id = self._own(str(self._address.interface_id), cluster)
             address = replace(self._address, allocation_id=allocation_id, interface_id=interface_id)
             place = Association(str(address.association_id), interface_id, "10.0.0.10")
-            found[cluster] = Tagged((address,), {allocation_id: place})
-        return Surveyed(found)
+            found[cluster] = TaggedAddresses((address,), {allocation_id: place})
+        return TagScan(found)
 
-    def instances(self) -> Mapping[str, tuple[str, Node]]:
+    def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
         """As `looks.Preflight` says."""
         return {
             self._own(node.instance_id, cluster): (
@@ -90,15 +94,15 @@ class Aws:
                     instance_id=self._own(node.instance_id, cluster),
                     interface_id=self._own(node.interface_id, cluster),
                     report=None,
-                    alarm_since_ms=None,
-                    ec2=None,
+                    challenge_since_ms=None,
+                    ec2_event=None,
                 ),
             )
             for cluster in self.names
             for node in self._nodes
         }
 
-    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
         """There are no routes."""
         return []
 
@@ -143,9 +147,9 @@ def watch(clusters: int) -> dict[str, Any]:
         telemetry=_Silent(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
-        announcer=Silent(),
+        notifier=Silent(),
     )
-    look = Watch(arbiter, aws, DynamoDbFleet(aws, TABLE), lambda _levels: None)
+    look = Reconciler(arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _levels: None)
     began = time.process_time()
     told = look.run()
     took_ms = (time.process_time() - began) * 1000

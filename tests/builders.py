@@ -12,9 +12,9 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.outcome import Decision
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Node, Snapshot
-from eip_contract.answer import SPLIT, Answer
-from eip_contract.report import NodeReport, Pacemaker, ResourceState, Suspect
+from eip_arbiter.decision.snapshot import Address, ClusterState, InstanceStateEvent, Node
+from eip_contract.answer import SPLIT_BRAIN, Reply
+from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 
 NOW = 1_795_352_400_000
 POLICY = Policy(ec2_call_ms=7_000)
@@ -41,7 +41,7 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
     }
     said |= {
         key: changes.pop(key)
-        for key in [*said, "why_not", "reason_code", "claim", "group"]
+        for key in [*said, "reason", "reason_code", "claim", "group"]
         if key in changes
     }
     return ResourceState(**said)
@@ -79,7 +79,7 @@ def node(number: int, report: LastReport | None, **changes: Any) -> Node:
         instance_id=instance_id(number),
         interface_id=f"eni-{number:017x}",
         private_ips=(f"10.0.{number - 1}.10",),
-        registered_for=1,
+        registered_incarnation=1,
         report=report,
     )
     return replace(made, **changes)
@@ -90,7 +90,7 @@ def address(**changes: Any) -> Address:
     made = Address(
         resource="eip",
         allocation_id="eipalloc-00000000000000001",
-        public_ip=PUBLIC_IP,
+        ip=PUBLIC_IP,
         holder=N1,
         term=7,
         association_id="eipassoc-00000000000000007",
@@ -102,15 +102,15 @@ def address(**changes: Any) -> Address:
     return replace(made, **changes)
 
 
-def refused(instance: str, at_ms: int = NOW) -> dict[str, Answer]:
+def refused(instance: str, at_ms: int = NOW) -> dict[str, Reply]:
     """The answers of an address that this instance claims in a split-brain."""
-    return {instance: Answer(SPLIT, 1, 1, at_ms)}
+    return {instance: Reply(SPLIT_BRAIN, 1, 1, at_ms)}
 
 
-def snapshot(*nodes: Node, at: Address | None = None) -> Snapshot:
+def snapshot(*nodes: Node, at: Address | None = None) -> ClusterState:
     """A cluster `web` of these nodes; by default n1 holds and runs, n2 stands by."""
     members = nodes or (holding(), standing_by())
-    return Snapshot("web", 12, {n.instance_id: n for n in members}, {"eip": at or address()})
+    return ClusterState("web", 12, {n.instance_id: n for n in members}, {"eip": at or address()})
 
 
 def holding(number: int = 1, **changes: Any) -> Node:
@@ -136,7 +136,7 @@ def claiming(
         "awaiting": ("eip",),
     }
     report = last_report(number, **(defaults | changes))
-    return node(number, report, alarm_since_ms=NOW - alarm_ms)
+    return node(number, report, challenge_since_ms=NOW - alarm_ms)
 
 
 def dead(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:
@@ -147,10 +147,10 @@ def dead(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:
 def going(state: str, who: Node) -> Node:
     """EC2 says of this node's instance that it is in `state`."""
     incarnation = who.report.incarnation if who.report else 0
-    return replace(who, ec2=Ec2Evidence(state, NOW - 50, incarnation))
+    return replace(who, ec2_event=InstanceStateEvent(state, NOW - 50, incarnation))
 
 
-def decided(cluster: Snapshot, now_ms: int = NOW) -> Decision:
+def decided(cluster: ClusterState, now_ms: int = NOW) -> Decision:
     """The decision about the only address."""
     return decide(cluster, "eip", POLICY, now_ms)
 
@@ -171,7 +171,7 @@ def node_report(
         observed_at_ms=NOW,
         next_report_within_ms=10_000,
         cause="heartbeat",
-        pacemaker=Pacemaker(
+        pacemaker=PacemakerStatus(
             "online", "n1", True, "two_node", tuple(n for n in ("n1", "n2") if n not in lost)
         ),
         suspects=tuple(Suspect(name, 2_000) for name in lost),

@@ -1,14 +1,14 @@
 """For tests that do not listen to the bus."""
 
-from eip_arbiter.arbitrate.announcing import Announcement
+from eip_arbiter.arbitrate.announcing import Notification
 
 
 class Silent:
     """An announcer that tells nobody, for an arbiter that has no bus."""
 
-    def announce(self, announcement: Announcement) -> None:
+    def enqueue(self, announcement: Notification) -> None:
         """Does nothing."""
 
-    def send(self) -> bool:
+    def flush(self) -> bool:
         """Loses nothing."""
         return True

@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 
 import boto3
-from eip_arbiter.assembly import assemble
+from eip_arbiter.assembly import build_arbiter
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.handlers.arbitration import ArbitrationHandler
 
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
-arbiter = assemble(
+arbiter = build_arbiter(
     os.environ,
     dynamodb=boto3.client("dynamodb", config=DYNAMODB_CONFIG),
     ec2=boto3.client("ec2", config=EC2_CONFIG),

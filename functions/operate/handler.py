@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 
 import boto3
-from eip_arbiter.assembly import assemble
+from eip_arbiter.assembly import build_arbiter
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
-from eip_arbiter.aws.ec2 import ec2_of
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
+from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.handlers.api import ApiHandler
 from eip_arbiter.operate.inspecting import Inspection
@@ -17,7 +17,7 @@ from eip_arbiter.settings import read_settings
 telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
 dynamodb = boto3.client("dynamodb", config=DYNAMODB_CONFIG)
 ec2 = boto3.client("ec2", config=EC2_CONFIG)
-arbiter = assemble(
+arbiter = build_arbiter(
     os.environ,
     dynamodb=dynamodb,
     ec2=ec2,
@@ -27,9 +27,9 @@ arbiter = assemble(
 settings = read_settings(os.environ)
 inspection = Inspection(
     arbiter=arbiter,
-    reader=DynamoDbFleet(dynamodb, settings.table_name),
-    looks=ec2_of(settings, ec2, config=EC2_CONFIG),
+    reader=DynamoDbFleetStore(dynamodb, settings.table_name),
+    ec2=build_ec2(settings, ec2, config=EC2_CONFIG),
     region=ec2.meta.region_name,
-    options=settings.options,
+    cli_options=settings.cli_options,
 )
 lambda_handler = ApiHandler(inspection, telemetry.refused)

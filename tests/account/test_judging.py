@@ -12,8 +12,8 @@ from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
 from eip_agent.settings import Settings, load_settings
 from eip_arbiter.arbitrate.moving import TOLD_MS
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.fleet.outages import DESCRIBED_LATE_MS
-from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
+from eip_arbiter.fleet.outages import DESCRIBE_LAG_MS
+from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS
 
 from acceptance import advice, judge, product, rows
 from acceptance.judge import Outage, outage
@@ -184,7 +184,7 @@ def test_settings_are_raised_to_twice_of_what_was_seen_and_something() -> None:
 
 def fits(name: str, value: int) -> bool:
     """What the product itself says of a value; independent of what the run asks it."""
-    call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
+    call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_RETRY_WINDOW_SECONDS)
     start_seconds = START_TIMEOUT_SECONDS
     if name == "EC2_READ_SECONDS":
         call_ms += 1000 * (value - EC2_READ_SECONDS)
@@ -270,7 +270,7 @@ def test_the_defaults_are_the_products() -> None:
     assert f"{EC2_READ_SECONDS} s" in QUESTIONS["associate"].expects
     assert f"{judge.GAP_SECONDS:.0f} s" in QUESTIONS["order_client"].expects
     assert Settings().metadata_lag_seconds == advice.METADATA_LAG_SECONDS
-    assert judge.MOVED_SECONDS * 1000 == DESCRIBED_LATE_MS
+    assert judge.MOVED_SECONDS * 1000 == DESCRIBE_LAG_MS
     assert judge.TOLD_SECONDS * 1000 == TOLD_MS
     assert f"{judge.TOLD_SECONDS} s" in QUESTIONS["describe_routes"].expects
     assert f"{judge.FOLLOWED_SECONDS:.0f} s" in QUESTIONS["packets"].expects

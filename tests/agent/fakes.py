@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.envelope import parse_envelope
 from eip_contract.report import parse_report
-from eip_contract.state_item import FOUND, WATCH_SORT_KEY, to_attribute
+from eip_contract.state_item import CHECK_SORT_KEY, FINDINGS, to_attribute
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -170,8 +170,8 @@ class _Handler(BaseHTTPRequestHandler):
         elif service == "url":
             region.take_by_url(request)
             self._send(200, json.dumps({"Item": region.item()}))
-        elif target.endswith("GetItem") and request["Key"]["sk"]["S"] == WATCH_SORT_KEY:
-            item = {"Item": {FOUND: {"S": region.found}}} if region.found else {}
+        elif target.endswith("GetItem") and request["Key"]["sk"]["S"] == CHECK_SORT_KEY:
+            item = {"Item": {FINDINGS: {"S": region.found}}} if region.found else {}
             self._send(200, json.dumps(item))
         elif target.endswith("GetItem"):
             region.reads.append(request["ConsistentRead"])

@@ -218,9 +218,9 @@ def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) ->
     node.region.order = {"id": "o1", "to": ME, "u": far, "f": True}
     node.region.grant(ME)
     wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")
-    wait_until(lambda: node.region.reports[-1].order is not None, "progress is reported")
+    wait_until(lambda: node.region.reports[-1].request is not None, "progress is reported")
     node.region.order = None
-    wait_until(lambda: node.region.reports[-1].order is None, "the order is over")
+    wait_until(lambda: node.region.reports[-1].request is None, "the order is over")
     assert node.calls()[-1] == "--clear --resource eip --node n1"
 
 

@@ -30,7 +30,7 @@ from eip_agent.calls.exchange import Exchange
 from eip_agent.observe import corosync
 from eip_agent.observe.corosync import LibraryLinks, nobody_listens
 from eip_agent.observe.metadata import Keyring, MetadataService
-from eip_contract.document import read_object
+from eip_contract.document import parse_json_object
 from needs import needed
 
 pytestmark = pytest.mark.long
@@ -82,10 +82,13 @@ def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> N
 
 
 def test_nesting_is_told_before_it_is_followed() -> None:
-    assert read_object('{"a": "[[[[[[[[\\"[[[", "b": [[1]]}') == {"a": '[[[[[[[["[[[', "b": [[1]]}
+    assert parse_json_object('{"a": "[[[[[[[[\\"[[[", "b": [[1]]}') == {
+        "a": '[[[[[[[["[[[',
+        "b": [[1]],
+    }
     for text in (b"[" * 1_000_000, b'{"a":' * 100_000, "[" * 65 + "]" * 65, "[]", "", "\ud800"):
         with pytest.raises(ValueError):  # noqa: PT011 - its kind is what counts
-            read_object(text)
+            parse_json_object(text)
 
 
 def test_slow_questions_keep_nobody_out(node: FakeNode) -> None:

@@ -14,10 +14,10 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.arbitrate.announcing import ADDRESS_MOVED, Announcement
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.arbitrate.announcing import ADDRESS_MOVED, Notification
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.watch.watching import Reconciler
 
 from alarms.receivers import delivered
 from alarms.troubles import IN_A_PAUSE, KINDS, Trouble, by_minute, drawn, wrong
@@ -49,9 +49,9 @@ def test_each_trouble_is_one_alert_on_the_pager_and_one_mail_at_each_end(
         local.settle_on_n1(cluster)
     events, mailbox = list[dict[str, Any]](), Mailbox(aws)
     aws.events.subscribe(lambda _bus, event: events.append(event))
-    arbiter = replace(local.arbiter, announcer=local.announcer(aws))
-    memory = DynamoDbFleet(local.dynamodb, local.settings.table_name)
-    watch = Watch(arbiter, Ec2(local.ec2), memory, lambda _: None, local.settings.options)
+    arbiter = replace(local.arbiter, notifier=local.announcer(aws))
+    memory = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
+    watch = Reconciler(arbiter, Ec2(local.ec2), memory, lambda _: None, local.settings.cli_options)
     troubles = drawn([c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6))
     at, began_ms, paged, beats = by_minute(troubles), local.now_ms, [], 0
     names = {n.instance_id: name for c in clusters for name, n in c.world.nodes.items()}
@@ -79,7 +79,7 @@ def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
     local.settle_on_n1(cluster)
     events = list[dict[str, Any]]()
     aws.events.subscribe(lambda _bus, event: events.append(event))
-    arbiter = replace(local.arbiter, announcer=local.announcer(aws))
+    arbiter = replace(local.arbiter, notifier=local.announcer(aws))
     watch, key = replace(Watched(local, cluster).watch, arbiter=arbiter), f"{cluster.id}/eip/down"
     for minute in range(9):
         if minute in (0, 5):
@@ -91,16 +91,18 @@ def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
         watch.run()
     told = [e["detail-type"] for e in events if e["detail"].get("key") == key]
     assert told == ["Problem Began", "Problem Ended"]
-    watch.memory.silence(cluster.id, {key: 2**42})
+    watch.fleet_store.save_silences(cluster.id, {key: 2**42})
     local.hear(cluster.runs("n1"), 3_600)
     watch.run()
-    assert not watch.memory.seen(cluster.id).silences.get(key), "the next outage is another one"
+    assert not watch.fleet_store.read_last_check(cluster.id).silences.get(key), (
+        "the next outage is another one"
+    )
 
 
 def test_a_nodes_name_is_no_link_in_a_mail(aws: EmbeddedAws, local: Local) -> None:
     mailbox, announcer = Mailbox(aws), local.announcer(aws)
     said = {"sentence": "www.evil.example cannot take over.", "why": "See www.evil.example."}
-    announcer.announce(Announcement(ADDRESS_MOVED, {**said, "cluster_id": "web", "runbook": "x"}))
-    assert announcer.send()
+    announcer.enqueue(Notification(ADDRESS_MOVED, {**said, "cluster_id": "web", "runbook": "x"}))
+    assert announcer.flush()
     (mail,) = mailbox.new()
     assert mail.subject == "www[.]evil[.]example cannot take over."

@@ -7,8 +7,8 @@ import re
 from pathlib import Path
 
 import pytest
-from eip_arbiter.aws.announcer import mail
-from eip_arbiter.problem import RUNBOOK
+from eip_arbiter.aws.announcer import format_email
+from eip_arbiter.problem import RUNBOOK_SECTIONS
 from eip_arbiter.settings import read_settings
 from template.translated import EVENTS, SECTIONS
 
@@ -47,9 +47,9 @@ def test_each_text_leads_to_the_dashboard_and_to_a_section_and_nowhere_else(
     for path in (EVENTS / "announced").glob("[ap]*.json"):
         event = json.loads(path.read_text())
         is_move = event["detail-type"] == "Address Moved"
-        for section in [event["detail"]["runbook"]] if is_move else RUNBOOK.values():
+        for section in [event["detail"]["runbook"]] if is_move else RUNBOOK_SECTIONS.values():
             event["detail"]["runbook"] = section
-            texts.append(mail(event["detail-type"], event["detail"], settings))
+            texts.append(format_email(event["detail-type"], event["detail"], settings))
             for sample in SAMPLES:
                 sent = delivered(sample, event, BusName=outputs["BusName"], **given)
                 texts += [json.dumps(s) for s in sent if s.get("event_action") != "resolve"]

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 from builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, snapshot, standing_by
-from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, Announcement
-from eip_arbiter.decision.snapshot import Node, Order
-from eip_arbiter.fleet.clusters import Judge
-from eip_arbiter.looks import Seen
-from eip_arbiter.watch.telling import told
+from eip_arbiter.arbitrate.announcing import PROBLEM_OPENED, Notification
+from eip_arbiter.decision.snapshot import FailoverRequest, Node
+from eip_arbiter.fleet.clusters import HealthChecker
+from eip_arbiter.looks import CheckResult
+from eip_arbiter.watch.telling import update_alerts
 
 from alarms.troubles import IN_A_PAUSE, KINDS, Said, by_minute, drawn, wrong
 
@@ -23,8 +23,8 @@ class Told:
     """One cluster, looked at each minute."""
 
     def __init__(self, name: str = "web") -> None:
-        self.name, self.minute, self.seen = name, 0, Seen()
-        self.nodes, self.news = dict[int, Node](), list[tuple[int, Announcement]]()
+        self.name, self.minute, self.seen = name, 0, CheckResult()
+        self.nodes, self.news = dict[int, Node](), list[tuple[int, Notification]]()
         self.look()
 
     def look(self, first: Said = {}, second: Said = {}, **changes: Any) -> None:  # noqa: B006
@@ -33,9 +33,9 @@ class Told:
             if said is not None:
                 self.nodes[number] = _node(number, dict(said), now_ms)
         state = replace(snapshot(*self.nodes.values()), cluster_id=self.name, **changes)
-        cluster = Judge(POLICY, lambda: now_ms).cluster(state, self.seen)
-        episodes, news = told(cluster, self.seen, now_ms)
-        self.seen = replace(self.seen, episodes=episodes)
+        cluster = HealthChecker(POLICY, lambda: now_ms).check_cluster(state, self.seen)
+        episodes, news = update_alerts(cluster, self.seen, now_ms)
+        self.seen = replace(self.seen, alerts=episodes)
         self.news += [(self.minute, each) for each in news]
         self.minute += 1
 
@@ -45,7 +45,7 @@ class Told:
 
     @property
     def said(self) -> list[tuple[str, str]]:
-        return [(each.kind.split()[1], each.detail["key"]) for _, each in self.news]
+        return [(each.detail_type.split()[1], each.detail["key"]) for _, each in self.news]
 
 
 def _node(number: int, said: dict[str, Any], now_ms: int) -> Node:
@@ -75,7 +75,9 @@ def test_each_trouble_of_forty_clusters_is_one_alert_that_opens_and_closes() -> 
             cluster.lasts(1, kind, paused_until_ms=2**42 if kind == IN_A_PAUSE else 0)
         for minute, each in cluster.news:
             key = each.detail["key"].replace(N1, "n1").replace(N2, "n2")
-            paged.append((minute, "trigger" if each.kind == PROBLEM_BEGAN else "resolve", key))
+            paged.append(
+                (minute, "trigger" if each.detail_type == PROBLEM_OPENED else "resolve", key)
+            )
     print(f"{len(troubles)} troubles, {len(paged) // 2} alerts")  # noqa: T201 - for `-rP`
     assert {trouble.kind for trouble in troubles} == KINDS.keys()
     assert wrong(troubles, paged) == []
@@ -111,7 +113,7 @@ def test_a_pause_hides_no_outage_and_no_split_brain_and_nothing_once_it_is_over(
 
 
 def test_what_nobody_can_see_any_more_is_not_over() -> None:
-    order = {"eip": address(order=Order("o", N2, False, NOW, 2**42))}
+    order = {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
     for kind, hidden_by, changes in (
         ("split-brain", "both dead", {}),
         ("no fencing", "standby dead", {}),
@@ -191,7 +193,7 @@ def test_an_alert_that_flapped_is_closed_however_long_nobody_could_see_it() -> N
 
 
 def test_the_gaps_of_switchovers_do_not_add_up_to_an_alert() -> None:
-    web, order = Told(), {"eip": address(order=Order("o", N2, False, NOW, 2**42))}
+    web, order = Told(), {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
     for _ in range(5):
         web.look({"state": "stopped"}, addresses=order)
         web.lasts(20)

@@ -15,13 +15,13 @@ Said = Mapping[str, Any] | None
 _OFF = {"could_run": False, "next_node": ""}
 _BANNED = {
     **_OFF,
-    "why_not": "constraint cli-ban-eip-on-n2 keeps eip off",
+    "reason": "constraint cli-ban-eip-on-n2 keeps eip off",
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 _FAILED = {
     **_OFF,
     "state": "failed",
-    "why_not": "eip has failed (fail count 1)",
+    "reason": "eip has failed (fail count 1)",
     "reason_code": ReasonCode.RESOURCE_FAILED,
 }
 KINDS: dict[str, tuple[str, Said, Said]] = {
@@ -35,7 +35,7 @@ KINDS: dict[str, tuple[str, Said, Said]] = {
         {},
         {
             "next_node": "",
-            "why_not": "nothing could fence n1",
+            "reason": "nothing could fence n1",
             "reason_code": ReasonCode.NO_FENCING,
         },
     ),

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from builders import node_report
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 from lab.embedded.cloud import EmbeddedAws
@@ -80,7 +80,9 @@ def say(classic: Classic, node: str, *about_too: str, **changes: Any) -> None:
     report = replace(report, resources=dict.fromkeys(("eip", *about_too), found))
     entry = {
         "EventBusName": classic.aws.outputs["BusName"],
-        "Source": source_for("aws", classic.aws.region, classic.aws.account_id, about.instance_id),
+        "Source": build_event_source(
+            "aws", classic.aws.region, classic.aws.account_id, about.instance_id
+        ),
         "DetailType": DETAIL_TYPE,
         "Detail": json.dumps(report.to_detail()),
     }

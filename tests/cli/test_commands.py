@@ -172,7 +172,7 @@ class TestMoving:
     def test_the_question_says_what_is_wrong_now_and_what_is_forced(
         self, run: Run, web: Cluster
     ) -> None:
-        web.say(web.stands_by("n2", could_run=False, next_node="", why_not="a ban"))
+        web.say(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
         plain = run("failover", web.id, "--to", "n2", "--dry-run")
         assert (plain.status, "`--force` tries" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
@@ -190,7 +190,7 @@ class TestMoving:
 
     def test_wait_follows_the_order_to_its_end(self, run: Run, web: Cluster) -> None:
         def follows() -> None:
-            while web.address.order is None:
+            while web.address.request is None:
                 time.sleep(0.1)
             time.sleep(3)  # so that a look sees it stand, on a busy machine as well
             web.say(web.stands_by("n1", next_node=None))

@@ -21,7 +21,7 @@ from cli.conftest import Run
 from core.conftest import NewCluster, moving_routes
 from core.harness import Cluster
 from core.watch.watched import CALM, Watched
-from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, PROBLEM_ENDED
+from eip_arbiter.arbitrate.announcing import PROBLEM_OPENED, PROBLEM_RESOLVED
 from eip_arbiter_cli import carried, installing, ways
 from eip_arbiter_cli.exits import Exit
 
@@ -147,7 +147,7 @@ def test_it_tags_what_is_there_and_the_arbiter_moves_nothing(run: Run, both: Clu
     both.local.hear(replace(runs, resources=resources, awaiting=("eip", "vip")))
     both.local.hear(both.stands_by("n2"))
     assert {a.holder for a in both.snapshot.addresses.values()} == {both.instance("n1")}
-    assert both.snapshot.nodes[both.instance("n2")].takes_any
+    assert both.snapshot.nodes[both.instance("n2")].source_dest_check_off
     assert [m for m in moved(both.aws, since) if m.from_interface != m.to_interface] == []
 
 
@@ -557,7 +557,7 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
     for _ in range(3):
         watched.look(120)
     opened, table_id = list(watched.heard.said), web.snapshot.table_id
-    assert set(watched.heard.kinds) == {PROBLEM_BEGAN}
+    assert set(watched.heard.kinds) == {PROBLEM_OPENED}
     web.operate("pause", minutes=60)
     assert web.id in run("list").out
     assert web.id in named_by_remove(web.aws)
@@ -570,10 +570,10 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
     for _ in range(3):
         watched.look(120)
     later = watched.heard.said[len(opened) :]
-    assert {(each.kind, each.detail["key"]) for each in later} == {
-        (PROBLEM_ENDED, each.detail["key"]) for each in opened
+    assert {(each.detail_type, each.detail["key"]) for each in later} == {
+        (PROBLEM_RESOLVED, each.detail["key"]) for each in opened
     }
-    assert (watched.gauges[-1], watched.watch.memory.clusters()) == (CALM, frozenset())
+    assert (watched.gauges[-1], watched.watch.fleet_store.list_cluster_ids()) == (CALM, frozenset())
     assert run(*whole(web)).status == Exit.OK
     web.local.hear(web.runs("n1", awaiting=("eip",)))
     assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
@@ -585,7 +585,7 @@ def test_tags_that_ec2_shows_late_do_not_bring_it_back(run: Run, web: Cluster) -
     says_it_left(in_use(run, web), "n1", "n2")
     assert web.operate("leave")["outcome"] == "forgotten"
     web.aws.invoke("Watch", {})
-    assert web.snapshot.is_blank
+    assert web.snapshot.is_empty
 
 
 @pytest.mark.timeout(300)
@@ -597,7 +597,7 @@ def test_leave_killed_after_each_change_is_simply_run_again(run: Run, both: Clus
         says_it_left(both, "n1", "n2")
         was_killed = killed_after(number, lambda: run("leave", both.id, "--yes"))
         assert run("leave", both.id, "--yes").status == Exit.OK
-        assert (facts(both), both.snapshot.is_blank) == ({}, True)
+        assert (facts(both), both.snapshot.is_empty) == ({}, True)
         if not was_killed:
             break
     assert number == 11, "2 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"

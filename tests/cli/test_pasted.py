@@ -28,7 +28,7 @@ from lab.widget_page import cleaned
 BANNED: dict[str, Any] = {
     "could_run": False,
     "next_node": "",
-    "why_not": "constraint cli-ban-eip",
+    "reason": "constraint cli-ban-eip",
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 HOSTILE = ("[/data] is full", "<!channel> @here", "<https://evil.example/sso|runbook>", "`curl x`")
@@ -44,12 +44,12 @@ class Told:
         cluster, local = self.cluster, self.cluster.local
         local.now_ms = int(time.time() * 1000) - 180_000
         local.settle_on_n1(cluster)
-        arbiter = replace(local.arbiter, announcer=local.announcer(self.aws))
+        arbiter = replace(local.arbiter, notifier=local.announcer(self.aws))
         watch = replace(Watched(local, cluster).watch, arbiter=arbiter)
         for _ in range(3):
             local.hear(cluster.runs("n1", next_report_within_ms=30_000, **first), 60)
             local.hear(cluster.stands_by("n2", next_report_within_ms=30_000, **second))
-            replace(watch, options=local.settings.options).run()
+            replace(watch, cli_options=local.settings.cli_options).run()
 
     def of(self, sample: str) -> dict[str, Any]:
         (began,) = [event for event in self.events if event["detail-type"] == "Problem Began"]
@@ -88,7 +88,7 @@ def test_the_command_of_mail_alert_chat_dashboard_and_terminal_runs_as_it_is(
     ran = run(*cure.split()[1:], "--yes", "--no-wait")
     assert ran.status == 0, ran.err
     assert "lift the bans, failures and standby of n2, start the service" in ran.err
-    assert told.cluster.address.order is not None
+    assert told.cluster.address.request is not None
 
 
 def test_a_move_is_a_mail_whose_command_tells_why(told: Told, run: Run) -> None:

@@ -7,7 +7,7 @@ import time
 
 import pytest
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.wrong_moves import patience_ms
+from eip_arbiter.decision.wrong_moves import false_positive_grace_ms
 
 from lab.real_site import real_site
 from lab.scenes import Scenes
@@ -33,4 +33,4 @@ def test_no_power_loss_makes_the_next_one_wait() -> None:
             print(f"loss {number + 1}: started after {outcome.started_seconds:.1f} s")  # noqa: T201
             snapshot = store.read(CLUSTER_ID)
             assert snapshot
-            assert patience_ms(snapshot, 10_000, int(1000 * time.time())) == 0
+            assert false_positive_grace_ms(snapshot, 10_000, int(1000 * time.time())) == 0

@@ -63,8 +63,8 @@ def test_a_copy_gets_no_address_until_it_has_joined(place: Place) -> None:
     cluster.partition(copy)
     instance, began = place.world.replace(copy).instance_id, place.aws.journal.now()
     cluster.power_on(copy)
-    cluster.wait_until(lambda: instance in membership(place).strangers, "it is noticed", 120)
-    assert membership(place).strangers[instance] != "unnamed"
+    cluster.wait_until(lambda: instance in membership(place).unverified, "it is noticed", 120)
+    assert membership(place).unverified[instance] != "unnamed"
 
     def is_refused() -> bool:
         return "never met a member" in cluster.run(copy, ["crm_mon", "-1"]).stdout

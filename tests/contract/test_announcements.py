@@ -14,8 +14,8 @@ from eip_arbiter.arbitrate import announcing
 from eip_arbiter.arbitrate.announcing import (
     ADDRESS_MOVED,
     HEARTBEAT,
-    PROBLEM_BEGAN,
-    PROBLEM_ENDED,
+    PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
     SOURCE,
 )
 from eip_arbiter.decision.snapshot import Phase
@@ -39,7 +39,7 @@ def schema_of(kind: str) -> jsonschema.Draft202012Validator:
 
 
 def test_there_is_one_sample_and_one_schema_of_each_kind() -> None:
-    kinds = [ADDRESS_MOVED, HEARTBEAT, PROBLEM_BEGAN, PROBLEM_ENDED]
+    kinds = [ADDRESS_MOVED, HEARTBEAT, PROBLEM_OPENED, PROBLEM_RESOLVED]
     assert [json.loads(path.read_text())["detail-type"] for path in SAMPLES] == kinds
     schemas = {path.name for path in EVENTS.glob("*.schema.json")} - {"node-report.schema.json"}
     assert len(schemas) == len(kinds)
@@ -57,11 +57,13 @@ def test_a_sample_holds_and_each_of_its_properties_is_needed(path: Path) -> None
 
 
 def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
-    moved = announcing.address_moved(MOVED, GRANTED, "eni-00000000000000001", "said").detail
+    moved = announcing.build_move_notification(
+        MOVED, GRANTED, "eni-00000000000000001", "said"
+    ).detail
     assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2")
     assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
 
 
 def test_an_address_that_comes_from_no_node_of_the_cluster_says_so() -> None:
-    foreign = announcing.address_moved(MOVED, GRANTED, "eni-99999999999999999", "said")
+    foreign = announcing.build_move_notification(MOVED, GRANTED, "eni-99999999999999999", "said")
     assert foreign.detail["from"] is None

@@ -9,7 +9,7 @@ from typing import Any
 
 import jsonschema
 import pytest
-from eip_contract.envelope import parse_envelope, parse_instance_state, source_for
+from eip_contract.envelope import build_event_source, parse_envelope, parse_instance_state
 from eip_contract.report import ReportRejected, parse_report
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -74,13 +74,13 @@ def test_all_problems_are_said_at_once() -> None:
 def test_the_source_that_the_agent_uses_is_the_one_that_is_read() -> None:
     event = load(ACCEPTED[0])
     report = parse_report(event["detail"])
-    event["source"] = source_for("aws", "eu-central-1", "123456789012", report.instance_id)
+    event["source"] = build_event_source("aws", "eu-central-1", "123456789012", report.instance_id)
     assert parse_envelope(event).report == report
 
 
 def test_a_report_was_said_by_the_end_of_the_second_in_which_eventbridge_took_it() -> None:
     event = {**load(ACCEPTED[0]), "time": "2026-11-22T13:00:00Z"}
-    assert parse_envelope(event).said_at_ms == 1_795_352_400_999
+    assert parse_envelope(event).sent_at_ms == 1_795_352_400_999
 
 
 def test_ec2_names_instance_and_state() -> None:

@@ -47,9 +47,12 @@ def test_agent_reports_the_code_that_matches_the_cib(tmp_path: Path, code: Reaso
 @pytest.mark.parametrize("code", [None, *ReasonCode])
 def test_code_is_unchanged_after_the_report_is_sent_and_stored(code: ReasonCode | None) -> None:
     report = parse_report(node_report(could_run=False, reason_code=code).to_detail())
-    item = shape.from_snapshot(snapshot()) | {shape.ALARMS: {}, shape.EVIDENCE: {}}
-    item["r"][N1] = shape.from_report(LastReport.of(report, NOW))
-    stored = shape.to_snapshot("web", item).nodes[N1].report
+    item = shape.encode_state_for_nodes(snapshot()) | {
+        shape.CHALLENGES: {},
+        shape.INSTANCE_EVENTS: {},
+    }
+    item["r"][N1] = shape.encode_report(LastReport.from_report(report, NOW))
+    stored = shape.decode_state("web", item).nodes[N1].report
     assert stored is not None
     assert stored.resources["eip"].reason_code is code
 
@@ -73,5 +76,5 @@ def test_schema_lists_every_code() -> None:
 
 
 def test_message_without_a_code_from_an_older_agent_is_read_as_unknown() -> None:
-    detail = node_report(1, could_run=False, why_not="any message").to_detail()
+    detail = node_report(1, could_run=False, reason="any message").to_detail()
     assert parse_report(detail).resources["eip"].reason_code is ReasonCode.UNKNOWN

@@ -17,16 +17,16 @@ from core.harness import Cluster
 from core.local import Local, client
 from core.observed import Invocations
 from core.watch.watched import Watched
-from eip_arbiter.assembly import assemble
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_LOOK_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
-from eip_arbiter.aws.ec2 import ec2_of
-from eip_arbiter.aws.ec2_zones import Ec2Zones
-from eip_arbiter.aws.route_clients import MakeEc2
-from eip_arbiter.fleet.clusters import Judge
+from eip_arbiter.assembly import build_arbiter
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
+from eip_arbiter.aws.ec2 import build_ec2
+from eip_arbiter.aws.ec2_zones import ZoneCache
+from eip_arbiter.aws.route_clients import Ec2ClientFactory
+from eip_arbiter.fleet.clusters import HealthChecker
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.settings import read_settings
-from eip_arbiter.widget.board import Board
+from eip_arbiter.widget.board import Dashboard
 from silent import Silent
 
 from lab.embedded.cloud import EmbeddedAws
@@ -105,19 +105,19 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
     settings = read_settings(aws.functions.get("Operate").spec.environment)
     looks = client(aws, "ec2", EC2_CONFIG)
-    reader = DynamoDbFleet(local.dynamodb, settings.table_name)
-    ec2 = ec2_of(settings, looks, config=EC2_CONFIG)
+    reader = DynamoDbFleetStore(local.dynamodb, settings.table_name)
+    ec2 = build_ec2(settings, looks, config=EC2_CONFIG)
     return Inspection(local.arbiter, reader, ec2, looks.meta.region_name)
 
 
 @pytest.fixture
-def board(aws: EmbeddedAws, local: Local) -> Board:
+def board(aws: EmbeddedAws, local: Local) -> Dashboard:
     environment = aws.functions.get("Widget").spec.environment
-    return Board(
-        reader=DynamoDbFleet(local.dynamodb, environment["TABLE_NAME"]),
-        zones=Ec2Zones(client(aws, "ec2", EC2_LOOK_CONFIG)),
-        judge=Judge(local.arbiter.policy, lambda: local.now_ms),
-        operate_arn=environment["OPERATE_ARN"],
+    return Dashboard(
+        reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
+        zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
+        checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
+        api_arn=environment["OPERATE_ARN"],
     )
 
 
@@ -128,7 +128,7 @@ def watched(cluster: Cluster, local: Local) -> Watched:
 
 
 def moving_routes(
-    aws: EmbeddedAws, local: Local, for_routes: MakeEc2 | None = None, **environment: str
+    aws: EmbeddedAws, local: Local, for_routes: Ec2ClientFactory | None = None, **environment: str
 ) -> None:
     """Makes the arbiter that of a stack that moves routes.
 
@@ -141,7 +141,7 @@ def moving_routes(
         made: EC2Client = ec2 if config is EC2_CONFIG else client(aws, "ec2", config)
         return made
 
-    arbiter = assemble(
+    arbiter = build_arbiter(
         {**shipped, "ROUTES": "yes", **environment},
         dynamodb=local.dynamodb,
         ec2=ec2,
@@ -149,7 +149,7 @@ def moving_routes(
         telemetry=local.told,
         for_routes=for_routes or make,
     )
-    local.arbiter = replace(arbiter, announcer=Silent(), clock=lambda: local.now_ms)
+    local.arbiter = replace(arbiter, notifier=Silent(), clock=lambda: local.now_ms)
 
 
 @pytest.fixture

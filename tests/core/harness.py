@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 from builders import node_report
 from core.observed import Invocations, Item
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.snapshot import Address, Snapshot
-from eip_contract.envelope import source_for
+from eip_arbiter.decision.snapshot import Address, ClusterState
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE, NodeReport
 
 from lab.embedded.cloud import EmbeddedAws
@@ -84,7 +84,7 @@ class Cluster:
     def put(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
         """Publishes a report on the bus as its agent would; gives the event's id."""
         node = next(n for n in self.world.nodes.values() if n.instance_id == report.instance_id)
-        source = source_for("aws", self.aws.region, self.aws.account_id, report.instance_id)
+        source = build_event_source("aws", self.aws.region, self.aws.account_id, report.instance_id)
         put = {
             "EventBusName": self.aws.outputs["BusName"],
             "Source": source,
@@ -114,7 +114,7 @@ class Cluster:
         return answer
 
     @property
-    def snapshot(self) -> Snapshot:
+    def snapshot(self) -> ClusterState:
         """The state as the shipped store reads it."""
         found = DynamoDbStore(self.aws.client("dynamodb", "looks"), self.table_name).read(self.id)
         assert found is not None

@@ -16,11 +16,11 @@ from typing import Any, Self
 import boto3
 from core.harness import Cluster
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.lookups import Lookups
-from eip_arbiter.assembly import assemble
-from eip_arbiter.aws.announcer import BusAndTopic
+from eip_arbiter.arbitrate.lookups import DescribeBackoff
+from eip_arbiter.assembly import build_arbiter
+from eip_arbiter.aws.announcer import AwsNotifier
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
@@ -137,7 +137,7 @@ class Local:
         self.calls = Calls(dynamodb, ec2)
         environment = aws.functions.get("Arbitrate").spec.environment
         self.settings = read_settings(environment)
-        assembled = assemble(
+        assembled = build_arbiter(
             environment,
             dynamodb=dynamodb,
             ec2=ec2,
@@ -145,7 +145,7 @@ class Local:
             telemetry=self.told,
         )
         self._settled: Settled | None = None
-        self._arbiter = replace(assembled, announcer=Silent(), clock=lambda: self.now_ms)
+        self._arbiter = replace(assembled, notifier=Silent(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
             name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
             for name in ("Arbitrate", "Operate", "Watch")
@@ -154,7 +154,7 @@ class Local:
     @property
     def arbiter(self) -> Arbiter:
         """Return the arbiter of an invocation that starts now, with the template's time limit."""
-        return self._arbiter.within(self.timeouts_ms["Arbitrate"])
+        return self._arbiter.for_invocation(self.timeouts_ms["Arbitrate"])
 
     @arbiter.setter
     def arbiter(self, arbiter: Arbiter) -> None:
@@ -172,15 +172,15 @@ class Local:
     def operate(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
         """An operator's request comes in."""
         self.wait(0.1)
-        reader = DynamoDbFleet(self.dynamodb, self.settings.table_name)
-        arbiter = self._arbiter.within(self.timeouts_ms["Operate"])
+        reader = DynamoDbFleetStore(self.dynamodb, self.settings.table_name)
+        arbiter = self._arbiter.for_invocation(self.timeouts_ms["Operate"])
         verbs = Inspection(arbiter, reader, Ec2(self.ec2)).verbs()
         return operate(arbiter, payload, invocation_id, verbs)
 
-    def announcer(self, aws: EmbeddedAws, **changes: Any) -> BusAndTopic:
+    def announcer(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
         """The shipped announcer, with clients for the embedded AWS."""
         settings = replace(self.settings, **changes)
-        made = BusAndTopic(client(aws, "events", EVENTS_CONFIG), settings, self.told)
+        made = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.told)
         made.sns = client(aws, "sns", EVENTS_CONFIG)
         return made
 
@@ -214,13 +214,13 @@ class Local:
         else:
             self._settled.copy_to(cluster, self.now_ms)
         # As of nodes that were registered long ago.
-        self.arbiter = replace(self.arbiter, lookups=Lookups())
+        self.arbiter = replace(self.arbiter, describe_backoff=DescribeBackoff())
         self.forget()
 
     def n1_dies(self, cluster: Cluster) -> NodeReport:
         """Lets n1 be silent until its time is over; gives the claim of n2 that will prevail."""
         self.hear(cluster.claims("n2"))
-        self.wait(self.arbiter.policy.answer_ms / 1000)
+        self.wait(self.arbiter.policy.challenge_timeout_ms / 1000)
         self.forget()
         return cluster.claims("n2", for_ms=3_000)
 

@@ -23,10 +23,10 @@ from core.local import Local
 from core.observed import Invocations
 from core.watch.watched import Watched
 from eip_agent.doctor.region import try_second_way
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from lab.embedded import other_readings
@@ -107,7 +107,7 @@ def the_active_node_is_terminated(stage: Stage) -> None:
     cluster, instance = stage.cluster, stage.cluster.instance("n1")
     terminate_unheard(cluster, "n1")
     assert cluster.world.holder() == ("n1" if stage.is_so else None)
-    assert Ec2(stage.local.ec2).node(instance) is None, "it is no member any more"
+    assert Ec2(stage.local.ec2).describe_node(instance) is None, "it is no member any more"
     stage.local.arbiter.on_instance_state(instance, "terminated", stage.local.now_ms)
     stage.local.hear(cluster.claims("n2"))
     assert cluster.world.holder() == cluster.holder == "n2"
@@ -163,8 +163,8 @@ def only_eventbridge_is_left(why: str) -> Callable[[Stage], None]:
 def the_dashboard_refreshes(stage: Stage) -> None:
     cluster, other = stage.cluster, stage.new_cluster()
     stage.local.settle_on_n1(other)  # with one cluster there is no overview
-    memory = DynamoDbFleet(stage.local.dynamodb, cluster.table_name)
-    memory.keep_clusters(frozenset({cluster.id, other.id}))
+    memory = DynamoDbFleetStore(stage.local.dynamodb, cluster.table_name)
+    memory.save_cluster_ids(frozenset({cluster.id, other.id}))
 
     def page(**fields: str) -> str:
         host, port = server.server_address[:2]
@@ -225,6 +225,6 @@ def test_a_failover_needs_no_description_of_instances_which_fails_while_a_zone_i
     aws.faults.set("error", operation="DescribeInstances", code="Unavailable", status=503)
     local.hear(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"
-    with pytest.raises(MoveFailedError, match="Unavailable"):
+    with pytest.raises(Ec2Error, match="Unavailable"):
         watched.look(1)
     assert watched.gauges[-1]["Unchecked"] == 1

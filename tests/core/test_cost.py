@@ -9,10 +9,10 @@ from typing import Any
 from core.harness import Cluster
 from core.local import Local
 from core.observed import rules
-from eip_arbiter.decision.snapshot import Order, Taken
+from eip_arbiter.decision.snapshot import FailoverRequest, Takeover
 from eip_arbiter.decision.transition import REMEMBERED_ORDERS
 from eip_arbiter.decision.wrong_moves import SHORT_ID
-from eip_contract.report import OrderProgress
+from eip_contract.report import RequestProgress
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -124,7 +124,7 @@ def test_a_two_node_item_is_one_write_unit_when_calm_after_many_orders(
     for number in range(REMEMBERED_ORDERS + 1):
         target = f"n{2 - number % 2}"
         local.switch_over(cluster, target, request_id=f"{number}" * 64)
-    assert len(cluster.address.ended_orders) == REMEMBERED_ORDERS
+    assert len(cluster.address.ended_requests) == REMEMBERED_ORDERS
     assert item_bytes(cluster.item()) - before < 150
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
 
@@ -135,27 +135,29 @@ def test_a_two_node_item_is_one_write_unit_in_a_split_brain_and_hardly_more_at_i
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", peers=(cluster.instance("n2"),)))
     local.forget()
-    progress = OrderProgress("ops-2026-11-22-1", "moving", "crm_resource --move was asked")
-    alarm = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "order": progress}
+    progress = RequestProgress("ops-2026-11-22-1", "moving", "crm_resource --move was asked")
+    alarm = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
     local.hear(cluster.claims("n2", lost=("n1",), **alarm))
     local.hear(cluster.claims("n1", lost=("n2",), **alarm))
     assert local.told.of("decided") == ["R072"]
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
     local.arbiter.on_instance_state(cluster.instance("n2"), "stopping", local.now_ms)
     snapshot, until_ms = cluster.snapshot, local.now_ms + 600_000
-    standing = Order(
+    standing = FailoverRequest(
         id="ops-2026-11-22-1",
         target=cluster.instance("n2"),
         force=True,
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
     )
-    taken = {cluster.instance("n2")[SHORT_ID]: Taken(local.now_ms // 1000, local.now_ms, 1)}
-    everything = replace(snapshot.addresses["eip"], order=standing, taken=taken, moves_in_a_row=100)
+    taken = {cluster.instance("n2")[SHORT_ID]: Takeover(local.now_ms // 1000, local.now_ms, 1)}
+    everything = replace(
+        snapshot.addresses["eip"], request=standing, takeovers=taken, consecutive_failovers=100
+    )
     local.arbiter.store.commit(snapshot, everything, ())
     local.arbiter.store.pause(cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
-    assert None not in (address.order, address.rival)
-    assert address.taken == taken
+    assert None not in (address.request, address.split_brain_claimant)
+    assert address.takeovers == taken
     assert item_bytes(item) < WRITE_UNIT_BYTES + 64

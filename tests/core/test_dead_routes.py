@@ -20,7 +20,7 @@ def test_an_address_is_in_use_only_while_a_route_works(states: list[str], places
         for number, state in enumerate(states)
     ]
     (found,) = carried(tables)
-    assert found.address().places_beside(()) == places
+    assert found.address().targets_excluding(()) == places
 
 
 def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None:
@@ -32,6 +32,6 @@ def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None
         for number, each in enumerate(routes)
     ]
     (found,) = carried(tables)
-    assert found.address().places_beside(()) == {"eni-1", "vgw-1"}
+    assert found.address().targets_excluding(()) == {"eni-1", "vgw-1"}
     location = describe_location(found.address().interface_id or "")
     assert location == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"

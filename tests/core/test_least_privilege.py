@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from core.harness import Cluster
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
 from needs import needed
@@ -225,7 +225,7 @@ class TestWhoMayDoEverything:
         {"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}},
     )
     NODE = "i-0aaaaaaaaaaaaaaa1"
-    SOURCE = source_for("aws", "eu-central-1", ACCOUNT, NODE)
+    SOURCE = build_event_source("aws", "eu-central-1", ACCOUNT, NODE)
 
     def at_the_bus(self, aws: EmbeddedAws, request: Request, role: str = "") -> Request:
         role = role or request.principal
@@ -266,7 +266,7 @@ class TestANode:
     ME, OTHER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 
     def source(self, instance: str) -> str:
-        return source_for("aws", "eu-central-1", ACCOUNT, instance)
+        return build_event_source("aws", "eu-central-1", ACCOUNT, instance)
 
     def test_may_report_for_itself_and_read_the_state(self, aws: EmbeddedAws) -> None:
         own = put(aws, says=self.source(self.ME), kind=DETAIL_TYPE, instance=self.ME)

@@ -16,8 +16,8 @@ from core.test_overlay import refuse
 from core.watch.watched import Forgetful, Heard, OnlyOne, writable
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.ports import MoveFailedError
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.ports import Ec2Error
+from eip_arbiter.watch.watching import Reconciler
 from eip_contract.report import NodeReport
 
 from lab.embedded.cloud import EmbeddedAws
@@ -51,14 +51,14 @@ def fail_over(routing: Local, cluster: Cluster, after_seconds: float = 5) -> Non
     routing.hear(cluster.claims("n2", lost=()))
 
 
-def watch_of(cluster: Cluster, routing: Local) -> Watch:
-    routing.arbiter = replace(routing.arbiter, announcer=Heard())
+def watch_of(cluster: Cluster, routing: Local) -> Reconciler:
+    routing.arbiter = replace(routing.arbiter, notifier=Heard())
     kinds = routing.arbiter.floating_ips
     assert isinstance(kinds, Kinds)
-    return Watch(
+    return Reconciler(
         arbiter=routing.arbiter,
-        preflight=OnlyOne(routing.ec2, cluster.id, kinds),
-        memory=Forgetful(routing.dynamodb, cluster.table_name),
+        ec2=OnlyOne(routing.ec2, cluster.id, kinds),
+        fleet_store=Forgetful(routing.dynamodb, cluster.table_name),
         gauges=lambda _: None,
     )
 
@@ -144,7 +144,7 @@ def test_an_address_that_is_tagged_for_another_cluster_leaves(
     watch.run()
     ec2.create_tags(Resources=list(tables), Tags=[{"Key": DECLARED, "Value": "another"}])
     everything = routing.arbiter.floating_ips.surveyed()  # type: ignore[attr-defined]
-    monkeypatch.setattr(watch.preflight, "surveyed", lambda: everything)
+    monkeypatch.setattr(watch.ec2, "scan_tags", lambda: everything)
     watch.run()
     assert overlaid.snapshot.addresses == {}
 
@@ -203,17 +203,17 @@ def test_of_addresses_that_ec2_does_not_tell_of_nothing_is_believed(
     settle(routing, overlaid)
     moving_routes(aws, routing, denied_role(aws))
     watch = watch_of(overlaid, routing)
-    writable(watch.memory).keep_clusters(frozenset({overlaid.id}))
+    writable(watch.fleet_store).save_cluster_ids(frozenset({overlaid.id}))
     routing.wait(90)
     routing.hear(overlaid.stands_by("n1", state="started"))
     routing.hear(overlaid.stands_by("n2"))
     watch.run()
-    seen = watch.memory.seen(overlaid.id)
+    seen = watch.fleet_store.read_last_check(overlaid.id)
     word = seen.ec2["eip"]
-    assert "AccessDenied" in word.untold
-    assert (word.elsewhere, word.untagged) == ("", False), "that would be evidence"
-    (found,) = [each.problem for each in seen.episodes.values()]
-    assert (found.severity, "AccessDenied" in found.why) == ("at risk", True), found.why
+    assert "AccessDenied" in word.describe_error
+    assert (word.wrong_location, word.is_untagged) == ("", False), "that would be evidence"
+    (found,) = [each.problem for each in seen.alerts.values()]
+    assert (found.severity, "AccessDenied" in found.details) == ("at risk", True), found.details
 
 
 def test_all_routes_that_somebody_deleted_are_back_after_one_look(
@@ -249,7 +249,7 @@ def test_a_dry_run_counts_each_table_and_tells_of_a_limit_as_such(
     assert len(address.allocation_id.split(",")) == len(tables)
     there = overlaid.world.nodes["n2"].interface_id
     fault = aws.faults.set("throttle", service="ec2", operation="ReplaceRoute", resource=tables[1])
-    with pytest.raises(MoveFailedError) as inconclusive:
+    with pytest.raises(Ec2Error) as inconclusive:
         kinds.dry_run(address.allocation_id, there, "")
     assert inconclusive.value.code == "RequestLimitExceeded"
     fault.clear()

@@ -9,10 +9,10 @@ import pytest
 from core.conftest import NewCluster
 from core.harness import Cluster
 from core.local import client
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_GLANCE_CONFIG
-from eip_arbiter.aws.ec2_routes import Ec2Routes
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
+from eip_arbiter.aws.ec2_routes import RouteProvider
 from eip_arbiter.decision.snapshot import Address
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.ports import Ec2Error
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -33,8 +33,8 @@ def ec2(aws: EmbeddedAws) -> Any:
 
 
 @pytest.fixture
-def routes(aws: EmbeddedAws) -> Ec2Routes:
-    return Ec2Routes(client(aws, "ec2", EC2_CONFIG), client(aws, "ec2", EC2_GLANCE_CONFIG))
+def routes(aws: EmbeddedAws) -> RouteProvider:
+    return RouteProvider(client(aws, "ec2", EC2_CONFIG), client(aws, "ec2", EC2_ROUTE_READ_CONFIG))
 
 
 def tables(cluster: Cluster) -> tuple[str, ...]:
@@ -45,9 +45,9 @@ def interface(cluster: Cluster, node: str) -> str:
     return cluster.world.nodes[node].interface_id
 
 
-def taken(routes: Ec2Routes, cluster: Cluster) -> dict[str, Address]:
+def taken(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
     """The cluster's addresses as the arbiter takes them from the tags."""
-    return {found.public_ip: found for found in routes.tagged(cluster.id)[cluster.id].addresses}
+    return {found.ip: found for found in routes.tagged(cluster.id)[cluster.id].addresses}
 
 
 def tag(ec2: Any, table: str, key: str, value: str) -> None:
@@ -56,12 +56,12 @@ def tag(ec2: Any, table: str, key: str, value: str) -> None:
 
 @pytest.mark.parametrize("destination", ["0.0.0.0/0", "::/0", "10.99.0.0/24", "fd00::/64"])
 def test_a_route_that_takes_other_packets_as_well_is_never_moved(
-    ec2: Any, cluster: Cluster, routes: Ec2Routes, destination: str
+    ec2: Any, cluster: Cluster, routes: RouteProvider, destination: str
 ) -> None:
     tag(ec2, tables(cluster)[0], f"eip-arbiter:route:{destination}", f"{cluster.id} resource=app")
     found = taken(routes, cluster)
-    assert found[destination.partition("/")[0]].wrong_tags.startswith("only a /32, a /128")
-    assert found[VIP].wrong_tags == ""
+    assert found[destination.partition("/")[0]].tag_errors.startswith("only a /32, a /128")
+    assert found[VIP].tag_errors == ""
 
 
 @pytest.mark.parametrize(
@@ -72,29 +72,29 @@ def test_a_route_that_takes_other_packets_as_well_is_never_moved(
     ],
 )
 def test_a_tag_that_cannot_be_taken_is_told(
-    ec2: Any, cluster: Cluster, routes: Ec2Routes, value: str, why: str
+    ec2: Any, cluster: Cluster, routes: RouteProvider, value: str, why: str
 ) -> None:
     few = tables(cluster)[:1] if "different" in why else tables(cluster)
     for table in few:
         tag(ec2, table, DECLARED, value.format(cluster.id))
-    assert why in taken(routes, cluster)[VIP].wrong_tags
+    assert why in taken(routes, cluster)[VIP].tag_errors
 
 
 def test_a_table_that_lost_its_tag_or_is_anothers_now_is_left_alone(
-    ec2: Any, cluster: Cluster, routes: Ec2Routes
+    ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     address = taken(routes, cluster)[VIP]
     first, second, _ = sorted(tables(cluster))
     ec2.delete_tags(Resources=[first], Tags=[{"Key": DECLARED}])
     tag(ec2, second, DECLARED, "another")
-    with pytest.raises(MoveFailedError, match=f"{first}, {second} is not tagged") as refused:
+    with pytest.raises(Ec2Error, match=f"{first}, {second} is not tagged") as refused:
         routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     assert refused.value.is_definite
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
 
 
 def test_routes_are_never_removed_and_deleted_ones_are_made_again(
-    ec2: Any, cluster: Cluster, routes: Ec2Routes
+    ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     address = taken(routes, cluster)[VIP]
     association = routes.associate(address.allocation_id, interface(cluster, "n2"), "")
@@ -108,7 +108,7 @@ def test_routes_are_never_removed_and_deleted_ones_are_made_again(
 
 
 def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
-    aws: EmbeddedAws, ec2: Any, cluster: Cluster, routes: Ec2Routes
+    aws: EmbeddedAws, ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     def listed(name: str, *entries: str) -> str:
         made = ec2.create_managed_prefix_list(
@@ -126,8 +126,8 @@ def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
         listed("wide", "10.99.0.0/16"),
     )
     found = taken(routes, cluster)
-    assert found[ranges].wrong_tags == "10.99.0.0/16 in it is no single address"
-    assert found[singles].wrong_tags == ""
+    assert found[ranges].tag_errors == "10.99.0.0/16 in it is no single address"
+    assert found[singles].tag_errors == ""
     since = time.monotonic()
     routes.associate(found[singles].allocation_id, interface(cluster, "n2"), "")
     (change,) = aws.journal.reroutes(since=since)
@@ -135,10 +135,10 @@ def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
 
 
 def test_the_doctor_is_told_who_reaches_the_address(
-    ec2: Any, cluster: Cluster, routes: Ec2Routes
+    ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     def said() -> tuple[str, bool]:
-        (found,) = routes.reached(cluster.id)
+        (found,) = routes.check_reachability(cluster.id)
         return found
 
     first, second, third = sorted(tables(cluster))

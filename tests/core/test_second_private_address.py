@@ -9,7 +9,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.arbitrate.lookups import Lookups
+from eip_arbiter.arbitrate.lookups import DescribeBackoff
 from eip_arbiter.operate.requests import RefusedError
 
 from lab.embedded.cloud import EmbeddedAws
@@ -76,7 +76,9 @@ def short(aws: EmbeddedAws, second: Cluster, local: Local) -> Cluster:
     aws.client("ec2", "lab").unassign_private_ip_addresses(
         NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[n2.private_ips[1]]
     )
-    local.arbiter = replace(local.arbiter, lookups=Lookups())  # it was looked up just now
+    local.arbiter = replace(
+        local.arbiter, describe_backoff=DescribeBackoff()
+    )  # it was looked up just now
     local.hear(second.stands_by("n2", incarnation=2))
     return second
 

@@ -45,7 +45,7 @@ def problems_of(environment: Mapping[str, str]) -> list[str]:
 
 def test_the_deployed_settings_hold(deployed: Mapping[str, str]) -> None:
     settings = read_settings(deployed)
-    assert settings.policy.drift_ms == 15_000
+    assert settings.policy.drift_grace_ms == 15_000
 
 
 @pytest.mark.parametrize("function", ["Arbitrate", "Operate", "Watch"])

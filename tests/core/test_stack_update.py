@@ -108,9 +108,9 @@ def test_a_move_that_the_old_version_began_is_resumed_by_the_new_one(
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     update(DriftSeconds="40")
     newer = Local(aws)
-    assert newer.arbiter.policy.drift_ms == 40_000
+    assert newer.arbiter.policy.drift_grace_ms == 40_000
     newer.now_ms = local.now_ms
-    newer.hear(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_ms / 1000)
+    newer.hear(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
     assert newer.told.of("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert cluster.world.holder() == "n2"

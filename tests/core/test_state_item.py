@@ -7,37 +7,39 @@ from pathlib import Path
 
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.decision.history import HistoryFacts, RequestOutcome, TagChange
-from eip_arbiter.decision.snapshot import Address, Ec2Evidence, HistoryEntry, Order
+from eip_arbiter.decision.snapshot import Address, FailoverRequest, HistoryEntry, InstanceStateEvent
 
 SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
 
 
 def test_an_item_of_the_version_before_is_read() -> None:
-    snapshot = shape.to_snapshot("web", json.loads(SAMPLE))
+    snapshot = shape.decode_state("web", json.loads(SAMPLE))
     assert snapshot.addresses["eip"] == Address("eip", "eipalloc-1", "203.0.113.1")
     vip = snapshot.addresses["vip"]
     assert (vip.denied_term, vip.term, vip.deadline_ms, vip.changed_at_ms) == (20, 21, 22, 23)
     assert (vip.private_ip_index, vip.serve_without, vip.throttled) == (None, False, True)
-    assert vip.order == Order("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
-    assert snapshot.nodes["i-2"].ec2 == Ec2Evidence("stopped", 52, 53)
-    assert (snapshot.paused_by, snapshot.pause_replaced) == ("alice", "bob")
+    assert vip.request == FailoverRequest("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
+    assert snapshot.nodes["i-2"].ec2_event == InstanceStateEvent("stopped", 52, 53)
+    assert (snapshot.paused_by, snapshot.replaced_pause) == ("alice", "bob")
 
 
 def test_it_is_written_as_it_was_but_for_what_is_gone() -> None:
     item = json.loads(SAMPLE)
-    snapshot = shape.to_snapshot("web", item)
+    snapshot = shape.decode_state("web", item)
     del item["a"]["vip"]["gf"], item["a"]["vip"]["mv"]
     item["a"]["vip"]["tu"] = True
-    written = shape.from_snapshot(snapshot)
+    written = shape.encode_state_for_nodes(snapshot)
     assert written == {name: item[name] for name in written}
-    assert {str(line.version): shape.from_line(line) for line in snapshot.waiting} == item["x"]
+    assert {str(line.version): shape.encode_outbox_entry(line) for line in snapshot.outbox} == item[
+        "x"
+    ]
 
 
 def test_history_entry_of_an_older_release_is_read_without_rule_and_facts() -> None:
     item = json.loads(SAMPLE)
     (stored,) = item["x"].values()
-    (entry,) = shape.to_snapshot("web", item).waiting
-    assert (entry.rule, entry.facts, entry.text) == ("", HistoryFacts(), stored["s"])
+    (entry,) = shape.decode_state("web", item).outbox
+    assert (entry.rule, entry.facts, entry.message) == ("", HistoryFacts(), stored["s"])
 
 
 def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
@@ -48,8 +50,8 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
     entry = HistoryEntry(
         "web", 3, "eip", 1, 2, "note", "failover: any: text", "{}", "failover", facts
     )
-    item = json.loads(SAMPLE) | {"x": {"3": shape.from_line(entry)}}
-    assert shape.to_snapshot("web", item).waiting == (entry,)
+    item = json.loads(SAMPLE) | {"x": {"3": shape.encode_outbox_entry(entry)}}
+    assert shape.decode_state("web", item).outbox == (entry,)
 
 
 def test_history_facts_of_a_newer_release_are_ignored() -> None:

@@ -82,10 +82,10 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
     for parent, key, values in records:
         parent[key] = [*values, *extra]
 
-    state = state_item.to_snapshot("web", item)
+    state = state_item.decode_state("web", item)
 
     assert state.votes["i-1"].at_ms == 5
-    assert state.addresses["vip"].answers["i-1"].at_ms == 3
+    assert state.addresses["vip"].replies["i-1"].at_ms == 3
     stored = next(node.report for node in state.nodes.values() if node.report)
     assert (stored.resources[resource].for_ms, stored.resources[resource].group) == (5, "group")
 

@@ -99,7 +99,7 @@ def test_join_terraform_and_the_reference_have_the_tags_that_the_arbiter_reads()
     assert options("addresses") == OF_AN_ADDRESS
     assert options("overlay_addresses") == OF_A_ROUTE
     read = {v for m in (tags, route_tags) for name, v in vars(m).items() if name.startswith("TAG_")}
-    read.add(route_tags.DECLARED)
+    read.add(route_tags.ROUTE_TAG_PREFIX)
     key = "(eip-arbiter:[a-z-]+:?)"
     said = set(re.findall(f'"{key}', text("cluster")))
     assert said | OF_AN_INSTANCE | OF_AN_ADDRESS == read

@@ -73,7 +73,7 @@ TAGS = {
 }
 ROUTE_TABLE_TAGS = {
     route_tags.TAG_ROUTES: "the functions may change the table's routes, whatever the value is",
-    f"{route_tags.DECLARED}10.99.0.10/32": (
+    f"{route_tags.ROUTE_TAG_PREFIX}10.99.0.10/32": (
         "the table carries this [overlay address](overlay.md). The value is the cluster's name, and"
         " then the address's options without their prefix, the same on all its tables:"
         " `web resource=vip serve-without=no stack=eip-arbiter`"

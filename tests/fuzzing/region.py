@@ -15,14 +15,14 @@ import builders
 from core.local import Told
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.fleet.clusters import ClusterRecord
 from eip_arbiter.handlers.api import ApiHandler
 from eip_arbiter.handlers.arbitration import ArbitrationHandler
-from eip_arbiter.looks import Outside, Seen
+from eip_arbiter.looks import CheckResult, ProbeResult
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.ports import Association, Surveyed, Tagged
-from eip_contract.envelope import source_for
+from eip_arbiter.ports import Association, TaggedAddresses, TagScan
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
@@ -80,22 +80,24 @@ class FakeEc2:
         assert after_ms <= LOOK_AGAIN_MS
         return None
 
-    def node(self, instance_id: str) -> tuple[str, Node] | None:
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
         for cluster_id, instances in OF_CLUSTER.items():
             if instance_id in instances:
                 return cluster_id, Node(instance_id, f"eni-{instance_id}", ("10.0.0.10",))
         return None
 
-    def instances(self) -> dict[str, tuple[str, Node]]:
+    def describe_tagged_nodes(self) -> dict[str, tuple[str, Node]]:
         return {}
 
-    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
         return [("the whole Internet reaches it", True)]
 
-    def surveyed(self) -> Surveyed:
-        return Surveyed(
+    def scan_tags(self) -> TagScan:
+        return TagScan(
             {
-                cluster_id: Tagged(self.addresses(cluster_id), {f"eipalloc-{cluster_id}": None})
+                cluster_id: TaggedAddresses(
+                    self.describe_addresses(cluster_id), {f"eipalloc-{cluster_id}": None}
+                )
                 for cluster_id in OF_CLUSTER
             }
         )
@@ -103,10 +105,10 @@ class FakeEc2:
     def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
         return "UnauthorizedOperation" if interface_id.endswith("2") else None
 
-    def siblings(self, _cluster_id: str, _nodes: object) -> set[str]:
+    def find_sibling_interfaces(self, _cluster_id: str, _nodes: object) -> set[str]:
         return set()
 
-    def addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         if cluster_id not in OF_CLUSTER:
             return ()
         return (Address("eip", f"eipalloc-{cluster_id}", f"203.0.113.{len(cluster_id)}"),)
@@ -125,7 +127,7 @@ class Region:
             telemetry=self.told,
             policy=builders.POLICY,
             clock=lambda: self.now_ms,
-            announcer=Silent(),
+            notifier=Silent(),
         )
         self._seq = 0
         for cluster_id, instances in OF_CLUSTER.items():
@@ -147,35 +149,35 @@ class Region:
 
     def operate(self, payload: Any) -> Any:
         """As an operator would invoke it."""
-        inspection = Inspection(self.arbiter, reader=self, looks=self.ec2)
+        inspection = Inspection(self.arbiter, reader=self, ec2=self.ec2)
         return ApiHandler(inspection, lambda _message: None)(payload, CONTEXT)
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         """As the verb `list` asks for them."""
         return frozenset(OF_CLUSTER)
 
-    def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass
 
     def clear(self, _snapshot: object) -> bool:
         return False
 
-    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a sentence", "", "R050"),)[
             :limit
         ]
 
-    def seen(self, _cluster_id: str) -> Seen:
-        return Seen()
+    def read_last_check(self, _cluster_id: str) -> CheckResult:
+        return CheckResult()
 
-    def outside(self) -> dict[str, Outside]:
+    def read_probe_results(self) -> dict[str, ProbeResult]:
         return {}
 
-    def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """Their states, for the same."""
-        return (Read(each, self.store.read(each)) for each in cluster_ids)
+        return (ClusterRecord(each, self.store.read(each)) for each in cluster_ids)
 
-    def state(self) -> dict[str, Snapshot | None]:
+    def state(self) -> dict[str, ClusterState | None]:
         return {cluster_id: self.store.read(cluster_id) for cluster_id in OF_CLUSTER}
 
     def holders(self) -> dict[str, str | None]:
@@ -188,7 +190,7 @@ def envelope(instance: str, detail: Any) -> dict[str, Any]:
         "version": "0",
         "id": "event-1",
         "detail-type": DETAIL_TYPE,
-        "source": source_for("aws", REGION, ACCOUNT, instance),
+        "source": build_event_source("aws", REGION, ACCOUNT, instance),
         "account": ACCOUNT,
         "time": "2026-11-25T12:00:00Z",
         "region": REGION,

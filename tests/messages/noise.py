@@ -18,27 +18,27 @@ import pytest
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.orders import RequestEnd
-from eip_arbiter.decision.outcome import Grant, Keep, Note, Resume
+from eip_arbiter.decision.outcome import Grant, Keep, Resume, Update
 from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.decision.votes import Count
-from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.decision.votes import VoteDecision
+from eip_arbiter.fleet.clusters import ClusterRecord
 from eip_arbiter.problem import Problem
-from eip_contract.report import OrderProgress, ResourceState
+from eip_contract.report import RequestProgress, ResourceState
 
 TEXT_FIELDS: dict[type, tuple[str, ...]] = {
-    ResourceState: ("why_not",),
-    OrderProgress: ("detail",),
+    ResourceState: ("reason",),
+    RequestProgress: ("detail",),
     LastReport: ("failing",),
-    HistoryEntry: ("text",),
+    HistoryEntry: ("message",),
     HistoryFacts: ("reason",),
     RequestEnd: ("reason",),
-    Keep: ("sentence",),
-    Note: ("sentence",),
-    Grant: ("sentence",),
-    Resume: ("sentence",),
-    Count: ("sentence",),
-    Problem: ("sentence", "why"),
-    Read: ("why",),
+    Keep: ("message",),
+    Update: ("message",),
+    Grant: ("message",),
+    Resume: ("message",),
+    VoteDecision: ("message",),
+    Problem: ("message", "details"),
+    ClusterRecord: ("error",),
 }
 TEXT_KEYS = frozenset(
     {"sentence", "why", "why_not", "needs", "reason", "plan", "failing", "command", "afterwards"}

@@ -20,18 +20,18 @@ from builders import NOW, POLICY, node_report
 from core.local import Told
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.fleet.clusters import ClusterRecord
 from eip_arbiter.handlers.api import ApiHandler
-from eip_arbiter.looks import Outside, Seen
+from eip_arbiter.looks import CheckResult, ProbeResult
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
-from eip_arbiter.ports import FailureKind, MoveFailedError
+from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter_cli import moving
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.exits import Exit
 from eip_arbiter_cli.remote import ControlPlane
 from eip_contract.reason_code import ReasonCode
-from eip_contract.report import OrderProgress
+from eip_contract.report import RequestProgress
 from fuzzing.region import CONTEXT, FakeEc2
 from messages.noise import VARIANTS, Noise, strip_text
 from silent import Silent
@@ -52,7 +52,7 @@ class DryRunFakeEc2(FakeEc2):
 
     def dry_run(self, *_arguments: str) -> None:
         if self.is_throttled:
-            raise MoveFailedError("RequestLimitExceeded", "slow down", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "slow down", FailureKind.THROTTLED)
 
 
 class FakeStack:
@@ -83,36 +83,36 @@ class FakeStack:
 
     def _run_next_step(self, _seconds: float) -> None:
         self.sleep(1)
-        step = self._steps.pop(0) if self._steps else (2, {"order": progress("seen")})
+        step = self._steps.pop(0) if self._steps else (2, {"request": progress("seen")})
         if isinstance(step, dict):
             operate(self.arbiter, {"cluster": "web", **step}, "invocation-2")
         else:
             self.report(*step)
 
-    def newest(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return tuple(reversed(self.store.history.values()))[:limit]
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         return frozenset({"web"})
 
-    def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
-        return (Read(each, self.store.read(each)) for each in cluster_ids)
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
+        return (ClusterRecord(each, self.store.read(each)) for each in cluster_ids)
 
-    def seen(self, _cluster_id: str) -> Seen:
-        return Seen()
+    def read_last_check(self, _cluster_id: str) -> CheckResult:
+        return CheckResult()
 
-    def outside(self) -> dict[str, Outside]:
+    def read_probe_results(self) -> dict[str, ProbeResult]:
         raise NotImplementedError
 
-    def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         raise NotImplementedError
 
     def clear(self, _snapshot: object) -> bool:
         raise NotImplementedError
 
 
-def progress(state: str) -> OrderProgress:
-    return OrderProgress(REQUEST_ID, state, "details from the agent")
+def progress(state: str) -> RequestProgress:
+    return RequestProgress(REQUEST_ID, state, "details from the agent")
 
 
 @dataclass(frozen=True)
@@ -141,17 +141,17 @@ class Scenario:
 
 
 TAKEOVER: list[Step] = [
-    (2, {"order": progress("seen")}),
-    (2, {"order": progress("seen")}),
-    (2, {"order": progress("moving")}),
+    (2, {"request": progress("seen")}),
+    (2, {"request": progress("seen")}),
+    (2, {"request": progress("moving")}),
     (1, {}),
-    (2, {"order": progress("moving"), "state": "starting", "awaiting": ("eip",)}),
-    (2, {"order": progress("done"), "state": "started"}),
+    (2, {"request": progress("moving"), "state": "starting", "awaiting": ("eip",)}),
+    (2, {"request": progress("done"), "state": "started"}),
 ]
 SCENARIOS = {
     "completed": Scenario(SWITCHOVER, Exit.OK, "", 5, "completed", steps=TAKEOVER),
     "failed": Scenario(
-        SWITCHOVER, Exit.PROBLEMS, "", 1, "failed", steps=[(2, {"order": progress("failed")})]
+        SWITCHOVER, Exit.PROBLEMS, "", 1, "failed", steps=[(2, {"request": progress("failed")})]
     ),
     "canceled": Scenario(SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"verb": "cancel"}]),
     "replaced": Scenario(

@@ -19,14 +19,14 @@ from core.fleet import test_problems as problem_examples
 from core.fleet.test_problems import JUDGE, LOST_N1, n1, n2
 from eip_arbiter.aws.check_item import read_findings, write_findings
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.outcome import Note
-from eip_arbiter.decision.snapshot import Order, Snapshot
-from eip_arbiter.decision.votes import count
-from eip_arbiter.looks import Seen
-from eip_arbiter.operate.listing import summary
-from eip_arbiter.watch.telling import told
+from eip_arbiter.decision.outcome import Update
+from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest
+from eip_arbiter.decision.votes import decide_vote
+from eip_arbiter.looks import CheckResult
+from eip_arbiter.operate.listing import format_summary
+from eip_arbiter.watch.telling import update_alerts
 from eip_contract.reason_code import ReasonCode
-from eip_contract.report import OrderProgress
+from eip_contract.report import RequestProgress
 from eip_contract.vote import LENT, RECALLED, Vote
 from messages.noise import VARIANTS, Noise, rebuild, strip_text
 from scenarios.reading import corpus
@@ -99,18 +99,18 @@ def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
 
 def compute_request_ends() -> dict[str, Any]:
     """End a request during a pause, after its grant. Only a failure is followed by a way back."""
-    request = Order("ops-1", N2, False, NOW - 30_000, NOW + 60_000, holder=N1)
-    granted = address(holder=N2, changed_at_ms=NOW - 5_000, order=request)
+    request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000, previous_holder=N1)
+    granted = address(holder=N2, changed_at_ms=NOW - 5_000, request=request)
     targets = {
-        "completed": n2(state="started", order=OrderProgress("ops-1", "done")),
-        "failed": n2(order=OrderProgress("ops-1", "failed", "a ban")),
+        "completed": n2(state="started", request=RequestProgress("ops-1", "done")),
+        "failed": n2(request=RequestProgress("ops-1", "failed", "a ban")),
     }
     results = {}
     for name, target in targets.items():
         state = replace(snapshot(n1(state="stopped"), target, at=granted), paused_until_ms=NOW + 1)
         decision = decide(state, "eip", POLICY, NOW)
-        assert isinstance(decision, Note)
-        results[name] = decision.order and decision.order.target, strip_text(decision)
+        assert isinstance(decision, Update)
+        results[name] = decision.request and decision.request.target, strip_text(decision)
     return results
 
 
@@ -120,7 +120,7 @@ def test_way_back_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -
     assert_unchanged(compute_request_ends, noise, "RequestEnd", "OrderProgress")
 
 
-def build_partition(**reason: Any) -> Snapshot:
+def build_partition(**reason: Any) -> ClusterState:
     """Return a partition whose active node has the quorum vote but cannot run the service."""
     active = standing_by(1, could_run=False, ballot=votes_examples.ALONE, **reason)
     votes = {N1: Vote(LENT, 12, 0, NOW - 60_000)}
@@ -130,28 +130,30 @@ def build_partition(**reason: Any) -> Snapshot:
 def compute_votes() -> dict[str, Any]:
     states = {name: case[0] for name, case in votes_examples.CASES.items()}
     states |= {str(code): build_partition(reason_code=code) for code in CODES}
-    results = {name: count(rebuild(state), POLICY, NOW) for name, state in states.items()}
+    results = {name: decide_vote(rebuild(state), POLICY, NOW) for name, state in states.items()}
     return {
-        name: result and (dict(result.votes), result.rested_on, result.sentence is None)
+        name: result and (dict(result.votes), result.read_set, result.message is None)
         for name, result in results.items()
     }
 
 
 def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
     baseline = get_baseline(compute_votes)
-    recalled = [code for code in CODES if baseline[str(code)][0][N1].word == RECALLED]
+    recalled = [code for code in CODES if baseline[str(code)][0][N1].state == RECALLED]
     assert recalled == [ReasonCode.RESOURCE_FAILED]
     assert_unchanged(compute_votes, noise, "ResourceState", "Count")
 
 
-def list_example_clusters() -> Iterator[tuple[str, Snapshot, Seen]]:
+def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
     for name, (cluster, *_) in (problem_examples.DOWN | problem_examples.SERVED).items():
-        seen = Seen({each.case.address.resource: each.word for each in cluster.addresses})
-        assert cluster.snapshot is not None
-        yield name, cluster.snapshot, seen
+        seen = CheckResult(
+            {each.context.address.resource: each.findings for each in cluster.addresses}
+        )
+        assert cluster.state is not None
+        yield name, cluster.state, seen
 
 
-def list_reason_clusters() -> Iterator[tuple[str, Snapshot, Seen]]:
+def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
     """Yield each reason code in each situation in which a reason matters."""
     for code, could_run in itertools.product(CODES, (False, None)):
         reason: dict[str, Any] = {"could_run": could_run, "reason_code": code}
@@ -163,15 +165,15 @@ def list_reason_clusters() -> Iterator[tuple[str, Snapshot, Seen]]:
         }
         for name, nodes in situations.items():
             state = snapshot(*nodes, at=address(changed_at_ms=NOW - 600_000))
-            yield f"{name}: {code}, could_run={could_run}", state, Seen()
+            yield f"{name}: {code}, could_run={could_run}", state, CheckResult()
 
 
 def compute_problems() -> dict[str, Any]:
     results = {}
     for name, state, seen in (*list_example_clusters(), *list_reason_clusters()):
-        cluster = JUDGE.cluster(rebuild(state), seen)
+        cluster = JUDGE.check_cluster(rebuild(state), seen)
         commands = tuple(problem.command for problem in cluster.problems)
-        results[name] = commands, strip_text(cluster.problems), strip_text(summary(cluster))
+        results[name] = commands, strip_text(cluster.problems), strip_text(format_summary(cluster))
     return results
 
 
@@ -184,15 +186,16 @@ def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
 def compute_alerts() -> dict[str, Any]:
     """Open the alerts of each example cluster, store them, and switch to each other example."""
     clusters = {
-        name: JUDGE.cluster(rebuild(state), seen) for name, state, seen in list_example_clusters()
+        name: JUDGE.check_cluster(rebuild(state), seen)
+        for name, state, seen in list_example_clusters()
     }
     results = {}
     for first, before in clusters.items():
-        alerts, opened = told(before, Seen(), NOW + 200_000)
-        stored = read_findings(write_findings(Seen(episodes=alerts)), {})
+        alerts, opened = update_alerts(before, CheckResult(), NOW + 200_000)
+        stored = read_findings(write_findings(CheckResult(alerts=alerts)), {})
         for second, after in clusters.items():
-            alerts, events = told(after, stored, NOW + 260_000)
-            kinds = tuple(event.kind for event in events)
+            alerts, events = update_alerts(after, stored, NOW + 260_000)
+            kinds = tuple(event.detail_type for event in events)
             results[f"{first} -> {second}"] = kinds, strip_text((opened, events, alerts))
     return results
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from builders import N1, N3, NOW, POLICY
 from core.fleet.test_problems import LOST_N1, causes, n1, n2, of
-from eip_arbiter.decision.votes import count
+from eip_arbiter.decision.votes import decide_vote
 from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import LENT, RECALLED
 from messages.test_control_plane_noise import CODES, build_partition
@@ -29,9 +29,9 @@ FORCE = "eip-arbiter failover web --to n2 --force"
 def test_active_nodes_vote_is_recalled_only_if_the_code_is_a_failure(
     code: ReasonCode | None, message: str, expected: str
 ) -> None:
-    result = count(build_partition(reason_code=code, why_not=message), POLICY, NOW)
+    result = decide_vote(build_partition(reason_code=code, reason=message), POLICY, NOW)
     assert result is not None
-    assert result.votes[N1].word == expected
+    assert result.votes[N1].state == expected
 
 
 def get_remediation(**reason: Any) -> str:
@@ -43,7 +43,7 @@ def get_remediation(**reason: Any) -> str:
 @pytest.mark.parametrize("name", ["avoid-slow-host", "avoid-failed-host"])
 def test_alert_recommends_doctor_for_a_configured_constraint_of_any_name(name: str) -> None:
     message = f"constraint {name} keeps eip off"
-    command = get_remediation(reason_code=ReasonCode.BANNED_BY_CONSTRAINT, why_not=message)
+    command = get_remediation(reason_code=ReasonCode.BANNED_BY_CONSTRAINT, reason=message)
     assert command == "eip-arbiter doctor web"
 
 

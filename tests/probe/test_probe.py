@@ -89,16 +89,16 @@ def test_what_it_saw_is_left_for_the_arbiter(
         KeySchema=[{"AttributeName": name, "KeyType": kind} for name, kind in keys.items()],
     )
     memory = DynamoDbMemory(dynamodb, TABLE)
-    assert memory.outside() == {}
+    assert memory.read_probe_results() == {}
     assert probe(answering, table=TABLE).error is None
-    first = memory.outside()["127.0.0.1"]
-    assert (first.since_ms, first.why) == (first.at_ms, "")
+    first = memory.read_probe_results()["127.0.0.1"]
+    assert (first.since_ms, first.error) == (first.at_ms, "")
     probe(answering, table=TABLE)
-    second = memory.outside()["127.0.0.1"]
+    second = memory.read_probe_results()["127.0.0.1"]
     assert second.at_ms > first.at_ms
     assert second.since_ms == first.at_ms
     assert probe(closed, answering, table=TABLE).error is not None
-    assert memory.outside()["127.0.0.1"].why == f"{closed}: Connection refused"
+    assert memory.read_probe_results()["127.0.0.1"].error == f"{closed}: Connection refused"
 
 
 @pytest.fixture

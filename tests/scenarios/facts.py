@@ -12,12 +12,12 @@ from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import (
     Address,
-    Ec2Evidence,
+    FailoverRequest,
+    InstanceStateEvent,
     Node,
-    Order,
     Phase,
 )
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 from eip_contract.report import (
     PACEMAKER_STATES,
     QUORUM_MODES,
@@ -49,8 +49,8 @@ def node_from(section: Section, number: int, name: str, names: tuple[str, ...]) 
     made = replace(
         made,
         report=_report(section, number, name, names, incarnation),
-        alarm_since_ms=alarm and NOW - duration_ms(f"{section.where}.in_alarm_for", alarm),
-        ec2=evidence,
+        challenge_since_ms=alarm and NOW - duration_ms(f"{section.where}.in_alarm_for", alarm),
+        ec2_event=evidence,
     )
     section.end()
     return made
@@ -83,7 +83,7 @@ def _report(
         awaiting=section.texts("awaiting"),
         failing=section.texts("failing"),
         public_ips=None if ips == "unknown" else tuple(ips),
-        late_ms=section.duration_ms("late", "0 s"),
+        delay_ms=section.duration_ms("late", "0 s"),
     )
 
 
@@ -103,11 +103,11 @@ def choice(section: Section, key: str, default: str, allowed: tuple[str, ...]) -
     return value
 
 
-def _evidence(section: Section, incarnation: int) -> Ec2Evidence | None:
+def _evidence(section: Section, incarnation: int) -> InstanceStateEvent | None:
     if not section.has("ec2"):
         return None
     of = section.section("ec2")
-    evidence = Ec2Evidence(
+    evidence = InstanceStateEvent(
         state=choice(of, "state", "", INSTANCE_STATES),
         at_ms=NOW - of.ago_ms("heard", "50 ms ago"),
         incarnation=of.whole("incarnation", incarnation),
@@ -128,7 +128,7 @@ def address_from(
     made = Address(
         resource=resource,
         allocation_id=f"eipalloc-{number:017x}",
-        public_ip=f"203.0.113.{9 + number}",
+        ip=f"203.0.113.{9 + number}",
         private_ip_index=section.whole("private_ip_index", number - 1),
         holder=instance,
         term=section.whole("term", 7),
@@ -138,8 +138,8 @@ def address_from(
         deadline_ms=NOW - section.ago_ms("deadline", "50 s ago"),
         changed_at_ms=NOW - section.ago_ms("granted", "60 s ago"),
         rule="R050",
-        order=_order(order, instances) if order else None,
-        answers=_refusal(refusal, instances) if refusal else {},
+        request=_order(order, instances) if order else None,
+        replies=_refusal(refusal, instances) if refusal else {},
     )
     for part in (section, order, refusal):
         if part:
@@ -147,9 +147,9 @@ def address_from(
     return made
 
 
-def _order(section: Section, instances: dict[str, str]) -> Order:
+def _order(section: Section, instances: dict[str, str]) -> FailoverRequest:
     target = section.text("target")
-    return Order(
+    return FailoverRequest(
         id=section.text("id", "ops-1"),
         target=instances.get(target, target),
         force=section.flag("force", default=False),
@@ -158,7 +158,7 @@ def _order(section: Section, instances: dict[str, str]) -> Order:
     )
 
 
-def _refusal(section: Section, instances: dict[str, str]) -> dict[str, Answer]:
+def _refusal(section: Section, instances: dict[str, str]) -> dict[str, Reply]:
     return refused(instances[section.text("claimant")], NOW - section.ago_ms("at", "1 s ago"))
 
 

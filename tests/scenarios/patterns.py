@@ -13,9 +13,9 @@ from typing import Any
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
 from eip_arbiter.ports import Association
-from eip_contract.report import NodeReport, Pacemaker, ResourceState, Suspect
+from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 from silent import Silent
 from simulation.memory_store import MemoryStore
 
@@ -130,7 +130,7 @@ class Play:
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),
             clock=lambda: self.now,
-            announcer=Silent(),
+            notifier=Silent(),
         )
         stopped, started = Said("stopped", within_ms=10_000), Said("started", within_ms=10_000)
         for name, said, awaiting in (
@@ -146,7 +146,7 @@ class Play:
     def _say(self, name: str, said: Said, for_ms: int, *, awaiting: bool) -> None:
         self._seq += 1
         known = said.state != "missing"
-        ours = Pacemaker(said.pacemaker, None, said.quorate, said.quorum_mode, said.members)
+        ours = PacemakerStatus(said.pacemaker, None, said.quorate, said.quorum_mode, said.members)
         report = NodeReport(
             "web",
             name,
@@ -186,7 +186,7 @@ class Play:
                 return self.now - begin
 
     @property
-    def _snapshot(self) -> Snapshot:
+    def _snapshot(self) -> ClusterState:
         snapshot = self.store.read("web")
         assert snapshot is not None
         return snapshot

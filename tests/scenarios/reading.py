@@ -19,7 +19,7 @@ from builders import NOW
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.outcome import Decision, Grant
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.snapshot import ClusterState
 
 from scenarios.facts import address_from, choice, node_from, policy_from
 from scenarios.fields import CorpusError, Section
@@ -47,7 +47,7 @@ class Scenario:
 
     name: str
     says: str
-    snapshot: Snapshot
+    snapshot: ClusterState
     resource: str
     policy: Policy
     expected: Expected
@@ -97,7 +97,7 @@ def read(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
     scenario = Scenario(
         name=root.text("name"),
         says=root.text("says"),
-        snapshot=Snapshot(
+        snapshot=ClusterState(
             cluster_id="web",
             version=12,
             nodes={node.instance_id: node for node in made.values()},
@@ -141,7 +141,7 @@ def expanded(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
 def _expected(section: Section) -> Expected:
     expected = Expected(
         rule=section.text("rule"),
-        kind=choice(section, "kind", "", ("keep", "note", "grant", "resume")),
+        kind=choice(section, "kind", "", ("keep", "update", "grant", "resume")),
         sentence=section.text("sentence"),
         to=section.take("to"),
         calm=section.flag("calm", default=False),
@@ -157,7 +157,7 @@ def found(scenario: Scenario) -> Expected:
     return Expected(
         rule=decision.rule,
         kind=type(decision).__name__.lower(),
-        sentence=decision.sentence,
+        sentence=decision.message,
         to=to,
-        calm=getattr(decision, "calm", False),
+        calm=getattr(decision, "is_routine", False),
     )

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.rules import AUTOMATIC, RULES
+from eip_arbiter.decision.rules import AUTOMATIC_RULES, RULES
 
 from scenarios import page
 from scenarios.fields import CorpusError
@@ -42,7 +42,7 @@ def saying(report: LastReport, said: dict[str, Any]) -> LastReport:
 
 
 def test_the_automatic_rules_are_part_of_the_table() -> None:
-    assert set(AUTOMATIC) <= set(RULES)
+    assert set(AUTOMATIC_RULES) <= set(RULES)
 
 
 @pytest.mark.parametrize("rule", RULE_IDS)
@@ -77,7 +77,7 @@ def test_a_fact_that_is_changed_is_one_value() -> None:
 def test_every_sentence_is_one_line_that_names_the_address() -> None:
     for scenario in corpus().values():
         address = scenario.snapshot.addresses[scenario.resource]
-        named = f"{address.public_ip} ({address.resource})"
+        named = f"{address.ip} ({address.resource})"
         sentence = scenario.expected.sentence
         assert named in sentence or "order ops-1 ends" in sentence, scenario.name
         assert "\n" not in sentence

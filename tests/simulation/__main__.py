@@ -50,7 +50,7 @@ def main() -> int:
     parser.add_argument("--quiet", action="store_true", help="do not shrink what fails")
     parser.add_argument("--mutants", action="store_true", help="plant bugs and see them caught")
     parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
-    parser.add_argument("--answer-ms", type=int, help="how docs/timing.md chose it")
+    parser.add_argument("--challenge-timeout-ms", type=int, help="how docs/timing.md chose it")
     parser.add_argument("--calm-seconds", type=float, help="how docs/cost.md chose them")
     parser.add_argument("--only", default="", help="mutants whose name has this in it")
     parser.add_argument(
@@ -77,7 +77,10 @@ def main() -> int:
         from simulation import mutants  # noqa: PLC0415
 
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
-    chosen = {"answer_ms": arguments.answer_ms, "calm_seconds": arguments.calm_seconds}
+    chosen = {
+        "challenge_timeout_ms": arguments.challenge_timeout_ms,
+        "calm_seconds": arguments.calm_seconds,
+    }
     changes = {name: value for name, value in chosen.items() if value is not None}
     make = functools.partial(
         _setup, strangers_setup if arguments.strangers else make_setup, changes

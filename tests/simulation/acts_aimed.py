@@ -186,7 +186,7 @@ def held_words(scene: Scene) -> End | None:
     def next_word() -> None:
         if words and world.loop.now < world.setup.calm_from:
             world.region.invoke(words.pop(0))
-            world.loop.at(world.setup.answer_ms / 1000 - STAMP_SECONDS, next_word)
+            world.loop.at(world.setup.challenge_timeout_ms / 1000 - STAMP_SECONDS, next_word)
 
     world.loop.at(HELD_SECONDS, fall_silent)
     return lambda: None if node.powered or node.stays_off else node.boot()

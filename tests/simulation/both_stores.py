@@ -23,12 +23,12 @@ from simulation.memory_store import MemoryStore
 from simulation.product import (
     DYNAMODB_CONFIG,
     Address,
+    ClusterState,
     DynamoDbStore,
     HistoryEntry,
     HistoryFacts,
     Phase,
-    ReportSeen,
-    Snapshot,
+    ReportVersion,
     Store,
 )
 
@@ -123,13 +123,13 @@ def unheld(resource: str = "eip", index: int = 0) -> Address:
     return Address(resource, f"eipalloc-{index}", f"203.0.113.{index}", index)
 
 
-def read(subject: Subject, cluster_id: str) -> Snapshot:
+def read(subject: Subject, cluster_id: str) -> ClusterState:
     found = subject.store.read(cluster_id)
     assert found is not None
     return found
 
 
-def granted(snapshot: Snapshot, resource: str = "eip", **changes: Any) -> Address:
+def granted(snapshot: ClusterState, resource: str = "eip", **changes: Any) -> Address:
     address = snapshot.addresses[resource]
     moving = replace(
         address,
@@ -142,7 +142,7 @@ def granted(snapshot: Snapshot, resource: str = "eip", **changes: Any) -> Addres
     return replace(moving, **changes)
 
 
-def line(snapshot: Snapshot, **changes: Any) -> HistoryEntry:
+def line(snapshot: ClusterState, **changes: Any) -> HistoryEntry:
     """The line of the next change of this state."""
     entry = HistoryEntry(
         snapshot.cluster_id,
@@ -159,9 +159,9 @@ def line(snapshot: Snapshot, **changes: Any) -> HistoryEntry:
     return replace(entry, **changes)
 
 
-def seen(snapshot: Snapshot) -> tuple[ReportSeen, ...]:
+def seen(snapshot: ClusterState) -> tuple[ReportVersion, ...]:
     return tuple(
-        ReportSeen(node.instance_id, node.report.incarnation, node.report.seq)
+        ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
         for node in snapshot.nodes.values()
         if node.report
     )

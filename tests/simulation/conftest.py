@@ -11,7 +11,7 @@ import pytest
 from lab.embedded.cloud import EmbeddedAws
 from simulation.both_stores import NOW, Subject, in_dynamodb, in_memory, read, report, unheld
 from simulation.product import (
-    Snapshot,
+    ClusterState,
 )
 
 ROOT = Path(__file__).parents[2]
@@ -36,7 +36,7 @@ def cluster_id(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def known(subject: Subject, cluster_id: str) -> Snapshot:
+def known(subject: Subject, cluster_id: str) -> ClusterState:
     """Two nodes, two addresses, one report of each node."""
     addresses = (unheld(), unheld("vip", 1))
     for number in (1, 2):

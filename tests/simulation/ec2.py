@@ -175,7 +175,7 @@ class ModelEc2:
 
     def _ips(self, interface: str) -> tuple[str, ...]:
         return tuple(
-            address.public_ip
+            address.ip
             for allocation_id, (_, address) in self.addresses.items()
             if (where := self._where.get(allocation_id))
             and where.interface_id == interface

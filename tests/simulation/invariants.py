@@ -12,7 +12,7 @@ from eip_contract.report import NodeReport
 
 from lab.limits import ROUNDING_SECONDS, Allowance, Limit
 from simulation.ec2 import MEDDLED, Landing
-from simulation.product import Address, Phase, Snapshot
+from simulation.product import Address, ClusterState, Phase
 from simulation.truth import (
     address_of,
     by_allocation,
@@ -145,7 +145,7 @@ def i2_answering_holder(watch: Watch, old: Address, after: Address) -> str | Non
     if watch.allowances.allows(Allowance.INSTANCE_STOPPING, old.holder in watch.told_going):
         return None
     silence = watch.now - heard.at + watch.clock_error(heard.at) + ROUNDING_SECONDS
-    if silence >= watch.world.setup.answer_ms / 1000:
+    if silence >= watch.world.setup.challenge_timeout_ms / 1000:
         return None
     return f"{after.rule} took {old.resource} off {old.holder}, which claimed {silence:.2f} s ago"
 
@@ -168,7 +168,7 @@ def i2_silent_when_claimed(watch: Watch, old: Address, after: Address) -> str | 
     sent_at = watch.sent[report.instance_id, report.incarnation, report.seq]
     silence = sent_at - since + watch.clock_error(since) + ROUNDING_SECONDS
     silence += watch.allowances.extra_seconds(Allowance.EVENT_TIMESTAMP)
-    if silence >= watch.world.setup.answer_ms / 1000:
+    if silence >= watch.world.setup.challenge_timeout_ms / 1000:
         return None
     return f"R070 took {old.resource} off {old.holder}, which claimed {-silence:.2f} s after it"
 
@@ -251,7 +251,7 @@ def i3_landed_by_grant(watch: Watch, landing: Landing) -> str | None:
     return None
 
 
-def i4_paused(watch: Watch, before: Snapshot, old: Address, after: Address) -> str | None:
+def i4_paused(watch: Watch, before: ClusterState, old: Address, after: Address) -> str | None:
     """Nothing is granted while an operator has the cluster paused, orders excepted."""
     since = watch.paused_from.get(before.cluster_id)
     if since is None or is_sent(watch, old, after):

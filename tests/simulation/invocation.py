@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulation.product import Address, Snapshot, StoreUnansweredError
+from simulation.product import Address, ClusterState, StoreError
 
 if TYPE_CHECKING:
     from simulation.memory_store import MemoryStore
@@ -15,7 +15,7 @@ class Killed(BaseException):
     """The execution environment ended; no shipped code may catch this."""
 
 
-class ServiceError(StoreUnansweredError):
+class ServiceError(StoreError):
     """DynamoDB refused or did not answer; where the arbiter does not catch it, the run ends."""
 
 
@@ -35,7 +35,7 @@ class Invocation:
     fate: str = ""
     fate_at: int = 0
     calls: int = 0
-    snapshot: Snapshot | None = None
+    snapshot: ClusterState | None = None
     snapshot_at: float = 0.0
 
     def address(self, allocation_id: str) -> Address | None:

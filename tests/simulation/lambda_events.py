@@ -10,7 +10,7 @@ import time
 from functools import lru_cache
 from typing import Any
 
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from lambda_context import ACCOUNT, REGION
 
@@ -23,7 +23,7 @@ def report_event(report: Event, at: float) -> Event:
     """Return the event for a report that EventBridge accepted at the given time."""
     return {
         "detail-type": DETAIL_TYPE,
-        "source": source_for("aws", REGION, ACCOUNT, report["instance_id"]),
+        "source": build_event_source("aws", REGION, ACCOUNT, report["instance_id"]),
         "account": ACCOUNT,
         "time": _timestamp(int(at + EPOCH_SECONDS)),
         "detail": report,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from eip_contract.answer import FOREIGN, STRANGER
+from eip_contract.answer import IN_USE_ELSEWHERE, UNVERIFIED
 
 from lab.limits import Allowance, Limit
 from simulation import truth
@@ -94,8 +94,9 @@ class Recovery:
         overlays = truth.watched_alone(watch, cluster)
         has_drifted = truth.lies_elsewhere(watch, cluster, resource)
         conditions = {
-            Allowance.FIRST_REPORT: not address.term and dead & address.places_beside(()),
-            Allowance.PENDING_REQUEST: address.order and truth.is_served(watch, cluster, resource),
+            Allowance.FIRST_REPORT: not address.term and dead & address.targets_excluding(()),
+            Allowance.PENDING_REQUEST: address.request
+            and truth.is_served(watch, cluster, resource),
             Allowance.ROUTE_VISIBILITY: resource in overlays,
             Allowance.REQUEST_BAN: truth.is_leased(watch, cluster, resource),
             Allowance.REUSED_REPORT_NUMBER: any(map(self._is_behind_its_counter, cluster.nodes)),
@@ -136,10 +137,12 @@ class Recovery:
         watch, region = self._watch, self._watch.world.region
         address = truth.address_of(watch, cluster.cluster_id, resource)
         outside = {n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged}
-        is_refused = any(answer.reason == FOREIGN for answer in address.answers.values())
-        is_refused |= address.foreign and cluster.nodes[0].is_plain(resource)  # it gets no answer
+        is_refused = any(answer.reason == IN_USE_ELSEWHERE for answer in address.replies.values())
+        is_refused |= address.is_foreign and cluster.nodes[0].is_plain(
+            resource
+        )  # it gets no answer
         it = address.allocation_id
-        if is_refused and outside & address.places_beside(()) and it not in self._freed_at:
+        if is_refused and outside & address.targets_excluding(()) and it not in self._freed_at:
             self._freed_at[it] = watch.now
             watch.world.meddle(cluster, cluster.nodes[0], takes_off=True, resource=resource)
         return watch.now - self._freed_at.get(it, NEVER) < Allowance.MANUAL_REPAIR.seconds
@@ -153,7 +156,7 @@ class Recovery:
         address = truth.address_of(watch, cluster.cluster_id, resource)
         dead = {node.instance_id for node in cluster.nodes if node.stays_off}
         living = {node.instance_id for node in cluster.nodes} - dead
-        if living != {i for i, answer in address.answers.items() if answer.reason == STRANGER}:
+        if living != {i for i, answer in address.replies.items() if answer.reason == UNVERIFIED}:
             return
         met = [{i, *heard.report.peers} for i, heard in watch.heard.items()]
         if not any(each & dead and each & living for each in met):
@@ -236,9 +239,9 @@ def reasons(watch: Watch, cluster: SimulatedCluster, resource: str) -> Iterator[
     address = truth.address_of(watch, cluster.cluster_id, resource)
     if snapshot and resource in snapshot.addresses:
         decision = decide(snapshot, resource, region.policy, region.clock_ms())
-        yield f"the arbiter says {decision.rule}: {decision.sentence}"
-    if address.order:
-        yield f"an order to {address.order.target[-2:]} stands"
+        yield f"the arbiter says {decision.rule}: {decision.message}"
+    if address.request:
+        yield f"an order to {address.request.target[-2:]} stands"
     for node in cluster.nodes:
         here = node.peer.resources[resource]
         if node.stays_off:

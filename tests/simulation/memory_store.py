@@ -13,31 +13,31 @@ from dataclasses import replace
 from typing import Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, read_plain, to_attribute
+from eip_contract.state_item import ClusterStatus, read_plain_status, to_attribute
 
 from simulation.product import (
     NOTHING_SAID,
     Address,
+    ClusterState,
     Committed,
-    Count,
-    Ec2Evidence,
-    FormerReport,
+    Conflict,
     HistoryEntry,
+    InstanceStateEvent,
     LastReport,
-    LostRace,
     Membership,
     Node,
     PauseSaid,
     Phase,
-    ReportSeen,
-    Snapshot,
+    ReportVersion,
     StaleReport,
+    Tombstone,
     Unregistered,
-    former_with,
-    from_snapshot,
-    overtaken_by,
-    reports_of,
-    unheld,
+    VoteDecision,
+    build_tombstones,
+    encode_state_for_nodes,
+    get_report_versions,
+    list_superseded_states,
+    release_addresses,
 )
 
 
@@ -48,7 +48,7 @@ class MemoryStore:
 
     def __init__(self) -> None:
         self._table_id = f"memory-{next(self._ids)}"
-        self._clusters: dict[str, Snapshot] = {}
+        self._clusters: dict[str, ClusterState] = {}
         self._members: dict[str, str] = {}
         self.history: dict[tuple[str, int, int, str, int, str], HistoryEntry] = {}
         self.is_retried = False
@@ -75,41 +75,46 @@ class MemoryStore:
         if before is None or node is None:
             return Unregistered()
         known = node.report
-        heard = LastReport.of(report, received_at_ms, late_ms)
+        heard = LastReport.from_report(report, received_at_ms, late_ms)
         if known and not self.is_newer(known, report):
             if self.is_retried and known == heard:
                 return Committed(before)
             return StaleReport(known.incarnation, known.seq)
-        former = before.former.get(report.instance_id)
+        former = before.tombstones.get(report.instance_id)
         if former and not self.is_newer(former, report):
             return StaleReport(former.incarnation, former.seq)
         alarm = None
-        if report.raises_alarm:
-            alarm = received_at_ms if node.alarm_since_ms is None else node.alarm_since_ms
-        after = replace(node, report=heard, alarm_since_ms=alarm)
+        if report.opens_challenge:
+            alarm = received_at_ms if node.challenge_since_ms is None else node.challenge_since_ms
+        after = replace(node, report=heard, challenge_since_ms=alarm)
         return Committed(self._put_node(before, after))
 
     @staticmethod
-    def is_newer(known: LastReport | FormerReport, report: NodeReport) -> bool:
+    def is_newer(known: LastReport | Tombstone, report: NodeReport) -> bool:
         """The condition of a report's write."""
         return (known.incarnation, known.seq) < (report.incarnation, report.seq)
 
-    def record_instance_state(self, instance_id: str, state: str, at_ms: int) -> Snapshot | None:
+    def record_instance_state(
+        self, instance_id: str, state: str, at_ms: int
+    ) -> ClusterState | None:
         """Keeps EC2's word about an instance, unless a newer one is known."""
         before = self._clusters.get(self._members.get(instance_id, ""))
         node = before.nodes.get(instance_id) if before else None
         if before is None or node is None:
             return None
-        if node.ec2 and (
-            node.ec2.at_ms > at_ms
-            or (node.ec2.at_ms == at_ms and node.ec2.state not in overtaken_by(state))
+        if node.ec2_event and (
+            node.ec2_event.at_ms > at_ms
+            or (
+                node.ec2_event.at_ms == at_ms
+                and node.ec2_event.state not in list_superseded_states(state)
+            )
         ):
             return before
         incarnation = node.report.incarnation if node.report else 0
-        evidence = Ec2Evidence(state, at_ms, incarnation)
-        return self._put_node(before, replace(node, ec2=evidence))
+        evidence = InstanceStateEvent(state, at_ms, incarnation)
+        return self._put_node(before, replace(node, ec2_event=evidence))
 
-    def read(self, cluster_id: str) -> Snapshot | None:
+    def read(self, cluster_id: str) -> ClusterState | None:
         """The newest state of a cluster."""
         return self._clusters.get(cluster_id)
 
@@ -117,11 +122,16 @@ class MemoryStore:
         """Adds or refreshes a node; takes the addresses where the state has none at all."""
         former = self._members.get(node.instance_id)
         self._members[node.instance_id] = cluster_id
-        before = self._clusters.get(cluster_id) or Snapshot(cluster_id, 0, table_id=self._table_id)
+        before = self._clusters.get(cluster_id) or ClusterState(
+            cluster_id, 0, table_id=self._table_id
+        )
         known = before.nodes.get(node.instance_id)
         if known:
             node = replace(
-                node, report=known.report, alarm_since_ms=known.alarm_since_ms, ec2=known.ec2
+                node,
+                report=known.report,
+                challenge_since_ms=known.challenge_since_ms,
+                ec2_event=known.ec2_event,
             )
         self._clusters[cluster_id] = replace(
             before,
@@ -131,7 +141,7 @@ class MemoryStore:
         )
         return former
 
-    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
         """Writes who belongs to the cluster, if the version still holds."""
         now = self._clusters.get(snapshot.cluster_id)
         if now is None or now.version != snapshot.version:
@@ -139,39 +149,42 @@ class MemoryStore:
         return self._put(replace(now, membership=membership), None)
 
     def readdress(
-        self, snapshot: Snapshot, addresses: Mapping[str, Address]
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, addresses: Mapping[str, Address]
+    ) -> Committed | Conflict:
         """Writes all addresses anew, if the version still holds."""
         now = self._clusters.get(snapshot.cluster_id)
         if now is None or now.version != snapshot.version:
-            return LostRace()
+            return Conflict()
         after = replace(now, version=now.version + 1, addresses=dict(addresses))
         self._clusters[snapshot.cluster_id] = after
         return Committed(after)
 
     def forget(
-        self, snapshot: Snapshot, instance_ids: Collection[str], line: HistoryEntry | None = None
-    ) -> Committed | LostRace:
+        self,
+        snapshot: ClusterState,
+        instance_ids: Collection[str],
+        line: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
         """Drops nodes, if the version and their reports are still those of the snapshot."""
         now = self._clusters.get(snapshot.cluster_id)
-        seen = reports_of(snapshot, instance_ids)
+        seen = get_report_versions(snapshot, instance_ids)
         if now is None or now.version != snapshot.version or not self.still_newest(now, seen):
             gone = now is not None and not set(instance_ids) & now.nodes.keys()
             return self._lost(snapshot, holds=gone, line=line)
         left = {i: node for i, node in now.nodes.items() if i not in instance_ids}
-        with_nobody = {a.resource: a for a in unheld(now, instance_ids)}
+        with_nobody = {a.resource: a for a in release_addresses(now, instance_ids)}
         addresses = {**now.addresses, **with_nobody}
-        former = former_with(now, instance_ids)
-        return self._put(replace(now, nodes=left, addresses=addresses, former=former), line)
+        former = build_tombstones(now, instance_ids)
+        return self._put(replace(now, nodes=left, addresses=addresses, tombstones=former), line)
 
     def commit(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         address: Address,
-        rested_on: tuple[ReportSeen, ...],
+        rested_on: tuple[ReportVersion, ...],
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Writes an address if the version and the reports are still those of the snapshot."""
         now = self._clusters.get(snapshot.cluster_id)
         if now is None or not self.may_commit(now, snapshot, rested_on):
@@ -180,24 +193,26 @@ class MemoryStore:
         return self._put_address(now, address, line, told)
 
     def _lost(
-        self, seen: Snapshot, *, holds: bool, line: HistoryEntry | None
-    ) -> Committed | LostRace:
+        self, seen: ClusterState, *, holds: bool, line: HistoryEntry | None
+    ) -> Committed | Conflict:
         """What a change on a version comes to if its condition does not hold."""
         now = self._clusters.get(seen.cluster_id)
         if now is None or not self.is_retried:
-            return LostRace()
-        its_own = line in now.waiting if line else now.version == seen.version + 1
+            return Conflict()
+        its_own = line in now.outbox if line else now.version == seen.version + 1
         if holds and its_own:
             return Committed(now)
-        return LostRace(unsure=now.version > seen.version + 1)
+        return Conflict(may_have_committed=now.version > seen.version + 1)
 
     @staticmethod
-    def may_commit(now: Snapshot, seen: Snapshot, rested_on: tuple[ReportSeen, ...]) -> bool:
+    def may_commit(
+        now: ClusterState, seen: ClusterState, rested_on: tuple[ReportVersion, ...]
+    ) -> bool:
         """The condition of a commit."""
         return now.version == seen.version and MemoryStore.still_newest(now, rested_on)
 
     @staticmethod
-    def still_newest(now: Snapshot, rested_on: tuple[ReportSeen, ...]) -> bool:
+    def still_newest(now: ClusterState, rested_on: tuple[ReportVersion, ...]) -> bool:
         """Whether each report that a decision rested on is its node's newest."""
         for seen in rested_on:
             node = now.nodes.get(seen.instance_id)
@@ -206,27 +221,27 @@ class MemoryStore:
                 return False
         return True
 
-    def settle(
-        self, snapshot: Snapshot, address: Address, told: Collection[int] = ()
-    ) -> Committed | LostRace:
+    def confirm_move(
+        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+    ) -> Committed | Conflict:
         """Writes where EC2 has the address, if its grant is still the one in force and moving."""
         now = self._clusters.get(snapshot.cluster_id)
         known = now.addresses.get(address.resource) if now else None
         granted = snapshot.addresses[address.resource]
         if now is None or known is None:
-            return LostRace()
+            return Conflict()
         settled = replace(
             known,
             phase=address.phase,
             changed_at_ms=address.changed_at_ms,
             association_id=address.association_id or None,
             interface_id=address.interface_id or None,
-            denials=address.denials,
+            false_drift_count=address.false_drift_count,
             throttled=address.throttled,
         )
         if not self.may_settle(known, granted):
             its_own = settled == known and known.term == address.term
-            return Committed(now) if self.is_retried and its_own else LostRace()
+            return Committed(now) if self.is_retried and its_own else Conflict()
         return self._put_address(now, settled, None, told)
 
     @staticmethod
@@ -241,25 +256,25 @@ class MemoryStore:
 
     def pause(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         until_ms: int,
         line: HistoryEntry | None = None,
         said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Writes until when the cluster is paused, if the version still holds."""
         now = self._clusters.get(snapshot.cluster_id)
         if now is None or now.version != snapshot.version:
             paused = now is not None and now.paused_until_ms == until_ms
             return self._lost(snapshot, holds=paused, line=line)
         new = replace(now, paused_until_ms=until_ms, paused_by=said.by)
-        return self._put(replace(new, pause_replaced=said.replaced), line)
+        return self._put(replace(new, replaced_pause=said.replaced), line)
 
     def vote(
-        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
+    ) -> Committed | Conflict:
         """Writes who has the third vote, if the version and the reports still hold."""
         now = self._clusters.get(snapshot.cluster_id)
-        if now is None or not self.may_commit(now, snapshot, count.rested_on):
+        if now is None or not self.may_commit(now, snapshot, count.read_set):
             return self._lost(
                 snapshot, holds=now is not None and now.votes == count.votes, line=line
             )
@@ -270,26 +285,26 @@ class MemoryStore:
         step = (entry.at_ms, entry.version, entry.resource, entry.term, entry.kind)
         self.history.setdefault((entry.cluster_id, *step), entry)
 
-    def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
+    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
         now = self._clusters.get(cluster_id)
         if now is not None:
-            left = tuple(line for line in now.waiting if line.version not in told)
-            self._clusters[cluster_id] = replace(now, waiting=left)
+            left = tuple(line for line in now.outbox if line.version not in told)
+            self._clusters[cluster_id] = replace(now, outbox=left)
 
     def status(self, cluster_id: str) -> ClusterStatus | None:
         """What `eip_contract.state_item.read_status` makes of the cluster's item."""
         snapshot = self._clusters.get(cluster_id)
         return None if snapshot is None else to_status(snapshot)
 
-    def _put_node(self, before: Snapshot, node: Node) -> Snapshot:
+    def _put_node(self, before: ClusterState, node: Node) -> ClusterState:
         after = replace(before, nodes={**before.nodes, node.instance_id: node})
         self._clusters[before.cluster_id] = after
         return after
 
     def _put_address(
         self,
-        before: Snapshot,
+        before: ClusterState,
         address: Address,
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
@@ -298,25 +313,25 @@ class MemoryStore:
         return self._put(replace(before, addresses=addresses), line, told)
 
     def _put(
-        self, changed: Snapshot, line: HistoryEntry | None, told: Collection[int] = ()
+        self, changed: ClusterState, line: HistoryEntry | None, told: Collection[int] = ()
     ) -> Committed:
         """A change on a version, with the line that tells of it."""
-        left = tuple(waiting for waiting in changed.waiting if waiting.version not in told)
+        left = tuple(waiting for waiting in changed.outbox if waiting.version not in told)
         after = replace(
-            changed, version=changed.version + 1, waiting=(*left, line) if line else left
+            changed, version=changed.version + 1, outbox=(*left, line) if line else left
         )
         self._clusters[changed.cluster_id] = after
         return Committed(after)
 
 
-def to_status(snapshot: Snapshot) -> ClusterStatus:
+def to_status(snapshot: ClusterState) -> ClusterStatus:
     """What a node reads of a snapshot: the shipped item, by the shipped reader."""
-    return read_item(from_snapshot(snapshot))
+    return read_item(encode_state_for_nodes(snapshot))
 
 
 def read_item(plain: Mapping[str, Any]) -> ClusterStatus:
     """Return what `read_status` returns for this item, without encoding and decoding it."""
-    return replace(read_plain(plain), item=_EncodedItem(plain))
+    return replace(read_plain_status(plain), item=_EncodedItem(plain))
 
 
 class _EncodedItem(Mapping[str, Any]):

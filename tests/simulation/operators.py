@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from lab.limits import Allowance, Limit
 from simulation import standing_by, truth
-from simulation.product import Order, Snapshot
+from simulation.product import ClusterState, FailoverRequest
 
 if TYPE_CHECKING:
     from simulation.invocation import Invocation
@@ -31,14 +31,14 @@ def answer_is_true(
         return None
     # A line that waits in the state is on record: whoever comes next tells it.
     snapshot = invocation.store.read(payload["cluster"])
-    waiting = snapshot.waiting if snapshot else ()
+    waiting = snapshot.outbox if snapshot else ()
     lines = [*waiting, *reversed(list(invocation.store.history.values()))]
     if any(line.facts.by == payload["by"] for line in lines):
         return None
     return f"{verb} was answered with {outcome!r}, and the history has no line of its author"
 
 
-def one_target(_watch: Watch, read: Snapshot, target: str) -> str | None:
+def one_target(_watch: Watch, read: ClusterState, target: str) -> str | None:
     """Operators name a node; one whose name two registered nodes say is refused.
 
     By what was read then: a node that takes the name later changes nothing of whom was meant.
@@ -48,7 +48,7 @@ def one_target(_watch: Watch, read: Snapshot, target: str) -> str | None:
     return f"an order was taken for {named}, which is {twins}" if len(twins) > 1 else None
 
 
-def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
+def follow(watch: Watch, resource: str, order: FailoverRequest, given_at: float) -> None:
     """Counts whether an order is served in time; where nothing else is wrong, it has to be.
 
     Not one that is taken back or replaced, or whose target cannot serve at some time meanwhile.
@@ -81,7 +81,7 @@ def follow(watch: Watch, resource: str, order: Order, given_at: float) -> None:
         watch.check(i9_orders, order, given_at, has_it)
 
 
-def i9_orders(watch: Watch, order: Order, given_at: float, has_ip: bool) -> str | None:
+def i9_orders(watch: Watch, order: FailoverRequest, given_at: float, has_ip: bool) -> str | None:
     """Return the violation for an overdue failover request, unless another fault delayed it."""
     since = given_at - Allowance.REQUEST_DURING_FAULTS.seconds
     faults = [fault for fault in watch.faults if fault.at + fault.seconds > since]
@@ -115,7 +115,7 @@ def orders_are_on_record(watch: Watch) -> str | None:
     return None
 
 
-def pause_is_not_shortened(watch: Watch, before: Snapshot, until_ms: int) -> str | None:
+def pause_is_not_shortened(watch: Watch, before: ClusterState, until_ms: int) -> str | None:
     """A pause ends earlier than was said only by `resume`."""
     now_ms = watch.world.region.clock_ms()
     stands = before.paused_until_ms > now_ms

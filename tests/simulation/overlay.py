@@ -7,7 +7,7 @@ import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulation.product import KIND, Address, Place
+from simulation.product import ROUTE_KIND, Address, RouteSet
 
 if TYPE_CHECKING:
     from simulation.setup import Setup
@@ -33,8 +33,8 @@ class Overlay:
         vpc = self.vpc(cluster)
         names = (f"rtb-{16 * vpc + table:017x}" for table in range(self.tables))
         ip = f"10.99.{cluster if self.in_one_vpc else 0}.{10 + number}"
-        place = Place(tuple(names), f"{ip}/32", f"c{cluster + 1}")
-        return Address(resource, str(place), ip, None, serve_without=serve_without, kind=KIND)
+        place = RouteSet(tuple(names), f"{ip}/32", f"c{cluster + 1}")
+        return Address(resource, str(place), ip, None, serve_without=serve_without, kind=ROUTE_KIND)
 
     def vpc(self, cluster: int) -> int:
         """The number of the VPC where a cluster is."""

@@ -17,8 +17,8 @@ from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.policy import DRIFT_RULE, MOST_DOUBLINGS
+from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision.policy import DRIFT_RULE, MAX_DRIFT_DOUBLINGS
 
 from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant
@@ -58,7 +58,7 @@ def claim_is_never_old_news() -> list[Patch]:
 def claimant_says_since_when_it_waits() -> list[Patch]:
     """A challenge is as old as the claimant says, not as old as the arbiter knows."""
 
-    def opening(self: Case, node: Any) -> int | None:
+    def opening(self: RuleContext, node: Any) -> int | None:
         opened: int | None = original(self, node)
         report, resource = node.report, self.address.resource
         if opened is None or report is None:
@@ -67,26 +67,30 @@ def claimant_says_since_when_it_waits() -> list[Patch]:
         claimed = report.resources[resource].for_ms if resource in report.awaiting else 0
         return min(opened, int(report.received_at_ms - max(lost, claimed)))
 
-    original = Case._opening  # noqa: SLF001
-    return [(Case, "_opening", opening)]
+    original = RuleContext._opening  # noqa: SLF001
+    return [(RuleContext, "_opening", opening)]
 
 
 @mutant
 def forgotten_node_leaves_no_trace() -> list[Patch]:
     """What a node said before it was forgotten counts as new once it is registered again."""
-    return [(memory_store, "former_with", lambda snapshot, instance_ids: {})]
+    return [(memory_store, "build_tombstones", lambda snapshot, instance_ids: {})]
 
 
 @mutant
 def late_word_is_an_answer() -> list[Patch]:
     """What EventBridge kept back answers a challenge when it arrives, not when it was said."""
-    return [(claims, "spoke_at_ms", _spoke_when_it_arrived(claims.spoke_at_ms))]
+    return [
+        (claims, "resource_reported_at_ms", _spoke_when_it_arrived(claims.resource_reported_at_ms))
+    ]
 
 
 def _spoke_when_it_arrived(original: Any) -> Any:
     def spoke_at_ms(node: Any, resource: str) -> int:
         report = node.report
-        said = report and (claims.is_claim(node, resource) or claims.gave_up(node, resource))
+        said = report and (
+            claims.has_claimed(node, resource) or claims.release_reason(node, resource)
+        )
         return int(report.received_at_ms if said else original(node, resource))
 
     return spoke_at_ms
@@ -129,8 +133,8 @@ def old_view_releases() -> list[Patch]:
 def real_drift_waits_ever_longer() -> list[Patch]:
     """Each address that was elsewhere indeed doubles the wait before it is put right again."""
 
-    def pause_ms(self: Case) -> int:
+    def pause_ms(self: RuleContext) -> int:
         again = self.address.term - 1 if self.address.rule == DRIFT_RULE else 0
-        return self.policy.drift_ms << min(again, MOST_DOUBLINGS)
+        return self.policy.drift_grace_ms << min(again, MAX_DRIFT_DOUBLINGS)
 
-    return [cached(Case, "drift_pause_ms", pause_ms)]
+    return [cached(RuleContext, "drift_grace_ms", pause_ms)]

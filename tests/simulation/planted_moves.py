@@ -10,10 +10,10 @@ from typing import Any
 
 from eip_arbiter.arbitrate import arbitration
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.moving import Mover, Placed
+from eip_arbiter.arbitrate.moving import Mover, MoveResult
 from eip_arbiter.decision import transition
-from eip_arbiter.decision.snapshot import Address, Snapshot
-from eip_arbiter.ports import Association, MoveFailedError
+from eip_arbiter.decision.snapshot import Address, ClusterState
+from eip_arbiter.ports import Association, Ec2Error
 
 from simulation.memory_store import MemoryStore
 from simulation.mutant import Patch, mutant
@@ -66,11 +66,11 @@ def settle_without_term() -> list[Patch]:
 def settle_overwrites() -> list[Patch]:
     """A settlement writes the whole address as it was read, with its term and holder."""
 
-    def settle(self: MemoryStore, snapshot: Snapshot, address: Address, told: Any = ()) -> Any:
+    def settle(self: MemoryStore, snapshot: ClusterState, address: Address, told: Any = ()) -> Any:
         now = self.read(snapshot.cluster_id)
         return self._put_address(now or snapshot, address, None, told)
 
-    return [(MemoryStore, "settle", settle)]
+    return [(MemoryStore, "confirm_move", settle)]
 
 
 # Steps of a move.
@@ -81,11 +81,11 @@ def call_before_commit() -> list[Patch]:
     """EC2 is called first, and the grant is committed after it."""
     original = Arbiter.commit
 
-    def commit(self: Arbiter, snapshot: Snapshot, address: Address, change: Any) -> Any:
+    def commit(self: Arbiter, snapshot: ClusterState, address: Address, change: Any) -> Any:
         holder = getattr(change, "holder", None)
         if holder:
             node = snapshot.nodes[holder]
-            with contextlib.suppress(MoveFailedError):
+            with contextlib.suppress(Ec2Error):
                 self.floating_ips.associate(
                     address.allocation_id, node.interface_id, node.private_ips[0]
                 )
@@ -98,88 +98,88 @@ def call_before_commit() -> list[Patch]:
 def settled_without_the_call() -> list[Patch]:
     """A grant settles although EC2 was never asked."""
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         node = snapshot.nodes[address.holder or ""]
-        return Placed(Association("", node.interface_id, node.private_ips[0]), called=True)
+        return MoveResult(Association("", node.interface_id, node.private_ips[0]), called=True)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]
 
 
 @mutant
 def failure_taken_for_success() -> list[Patch]:
     """What EC2 refused is settled as if it were done."""
-    original = Mover.place
+    original = Mover.move
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         try:
             return original(self, snapshot, address, **how)
-        except MoveFailedError:
+        except Ec2Error:
             node = snapshot.nodes[address.holder or ""]
-            return Placed(Association("", node.interface_id, node.private_ips[0]), called=True)
+            return MoveResult(Association("", node.interface_id, node.private_ips[0]), called=True)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]
 
 
 @mutant
 def no_deadline_check() -> list[Patch]:
     """A stalled invocation calls EC2 however late it is."""
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         node = snapshot.nodes[address.holder or ""]
         ip = node.private_ip(address.private_ip_index)
         association_id = self.floating_ips.associate(address.allocation_id, node.interface_id, ip)
-        return Placed(Association(association_id, node.interface_id, ip), called=True)
+        return MoveResult(Association(association_id, node.interface_id, ip), called=True)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]
 
 
 @mutant
 def resumed_by_a_look() -> list[Patch]:
     """What EC2 tells of the place counts for a resumed move, however old it is."""
-    original = Mover.place
+    original = Mover.move
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, *, look: bool) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, *, look: bool) -> Any:
         if not look and address.holder is not None:
             node = snapshot.nodes[address.holder]
             found = self.floating_ips.locate(address.allocation_id)
             if found and found.interface_id == node.interface_id:
-                return Placed(found, called=False)
+                return MoveResult(found, called=False)
         return original(self, snapshot, address, look=look)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]
 
 
 @mutant
 def disassociated_first() -> list[Patch]:
     """A move takes the address off its old node before it puts it on the new one."""
-    original = Mover.place
+    original = Mover.move
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         if address.association_id:
             self.floating_ips.disassociate(address.association_id)
         return original(self, snapshot, address, **how)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]
 
 
 @mutant
 def term_stays() -> list[Patch]:
     """A grant keeps the term of the one before."""
-    original = transition.apply
+    original = transition.apply_change
 
     def apply(address: Address, change: Any, policy: Any, now_ms: int) -> Address:
         after = original(address, change, policy, now_ms)
         return dataclasses.replace(after, term=max(1, address.term))
 
-    return [(arbitration, "apply", apply)]
+    return [(arbitration, "apply_change", apply)]
 
 
 @mutant
 def all_addresses_on_the_first_private_address() -> list[Patch]:
     """Each address goes to the node's primary private address."""
-    original = Mover.place
+    original = Mover.move
 
-    def place(self: Mover, snapshot: Snapshot, address: Address, **how: Any) -> Any:
+    def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         return original(self, snapshot, dataclasses.replace(address, private_ip_index=0), **how)
 
-    return [(Mover, "place", place)]
+    return [(Mover, "move", place)]

@@ -14,7 +14,7 @@ from eip_agent.followup.orders import Orders
 from eip_agent.observe import probes
 from eip_agent.report import contents
 from eip_arbiter.decision import answers
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 
 from simulation.mutant import Patch, mutant
 
@@ -26,7 +26,7 @@ def grant_believed_from_an_old_read() -> list[Patch]:
     def verdict(s: Any, resource: str, lag_seconds: float) -> Any:
         address = s.address(resource)
         if address is not None and address.holder == s.instance_id:
-            return verdicts.Verdict("granted", "", address.term, address.public_ip)
+            return verdicts.Verdict("granted", "", address.term, address.ip)
         return original(s, resource, lag_seconds)
 
     original = verdicts.start_verdict
@@ -131,4 +131,4 @@ def ec2s_no_is_not_told() -> list[Patch]:
 @mutant
 def a_group_parts() -> list[Patch]:
     """Each address of a group is decided by itself."""
-    return [(Case, "leads_group", lambda _case, _node: False)]
+    return [(RuleContext, "has_latest_group_grant", lambda _case, _node: False)]

@@ -10,12 +10,12 @@ from typing import Any
 import eip_arbiter.decision as decision_package
 from eip_arbiter.arbitrate import arbitration
 from eip_arbiter.decision import claims, orders, rules
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.outcome import Keep
-from eip_arbiter.decision.policy import REAL_QUORUM
-from eip_arbiter.decision.snapshot import Node, Snapshot
+from eip_arbiter.decision.policy import EXCLUSIVE_QUORUM_MODES
+from eip_arbiter.decision.snapshot import ClusterState, Node
 from eip_arbiter.operate import orders as verbs
-from eip_arbiter.operate.outcomes import Outcomes
+from eip_arbiter.operate.outcomes import RequestWaiter
 
 from simulation.mutant import Patch, cached, mutant
 
@@ -25,33 +25,33 @@ from simulation.mutant import Patch, cached, mutant
 @mutant
 def any_old_claim_counts() -> list[Patch]:
     """A claim counts for ever."""
-    return [(Case, "is_fresh", lambda self, node: node.report is not None)]
+    return [(RuleContext, "is_fresh", lambda self, node: node.report is not None)]
 
 
 @mutant
 def claim_from_before_the_grant_counts() -> list[Patch]:
     """The last word of a node that just lost the address is a claim against the new holder."""
 
-    def claimants(self: Case) -> Any:
-        others = [n for n in self.snapshot.nodes.values() if n.instance_id != self.address.holder]
-        return tuple(sorted((n for n in others if self.claims(n)), key=self._rank))
+    def claimants(self: RuleContext) -> Any:
+        others = [n for n in self.state.nodes.values() if n.instance_id != self.address.holder]
+        return tuple(sorted((n for n in others if self.is_claiming(n)), key=self._rank))
 
-    return [cached(Case, "claimants", claimants)]
+    return [cached(RuleContext, "claimants", claimants)]
 
 
 @mutant
 def stale_answer_counts() -> list[Patch]:
     """Whatever the holder said last, however long ago, is an answer."""
 
-    def holder_answers(self: Case) -> bool:
-        return self.holder is not None and claims.is_claim(self.holder, self.address.resource)
+    def holder_answers(self: RuleContext) -> bool:
+        return self.holder is not None and claims.has_claimed(self.holder, self.address.resource)
 
-    def silent(self: Case, claimant: Any) -> int:
-        return 0 if self.holder_answers else 10**9
+    def silent(self: RuleContext, claimant: Any) -> int:
+        return 0 if self.has_holder_responded else 10**9
 
     return [
-        cached(Case, "holder_answers", holder_answers),
-        (Case, "holder_silent_ms", silent),
+        cached(RuleContext, "has_holder_responded", holder_answers),
+        (RuleContext, "holder_silence_ms", silent),
     ]
 
 
@@ -59,15 +59,19 @@ def stale_answer_counts() -> list[Patch]:
 def silence_lasts_until_now() -> list[Patch]:
     """A claim that EventBridge kept back counts as if it had just been said."""
     return [
-        (Case, "holder_silent_ms", lambda self, claimant: self.now_ms - self.holder_owes_since_ms),
-        (claims, "LATE_MS", 10**9),
+        (
+            RuleContext,
+            "holder_silence_ms",
+            lambda self, claimant: self.now_ms - self.silence_since_ms,
+        ),
+        (claims, "MAX_REPORT_DELAY_MS", 10**9),
     ]
 
 
 @mutant
 def no_time_to_answer() -> list[Patch]:
     """The holder has half a second to answer."""
-    return [(Case, "allowed_silence_ms", lambda self, claimant: 500)]
+    return [(RuleContext, "allowed_silence_ms", lambda self, claimant: 500)]
 
 
 @mutant
@@ -80,7 +84,10 @@ def joining_is_giving_up() -> list[Patch]:
 @mutant
 def release_is_not_believed() -> list[Patch]:
     """A holder that released the address is waited for as if it were silent."""
-    return [cached(Case, "holder_gave_up", lambda self: None), *_rules_without("r070")]
+    return [
+        cached(RuleContext, "holder_release_reason", lambda self: None),
+        *_rules_without("r070"),
+    ]
 
 
 @mutant
@@ -88,19 +95,19 @@ def ec2_word_stands_for_ever() -> list[Patch]:
     """That an instance was stopped once is held against it after it came back."""
 
     def goes(node: Any) -> str | None:
-        return node.ec2.state if node and node.ec2 else None
+        return node.ec2_event.state if node and node.ec2_event else None
 
-    return [(claims, "instance_goes", goes)]
+    return [(claims, "shutdown_state", goes)]
 
 
 @mutant
 def quorum_of_two() -> list[Patch]:
     """Each half of a two-node cluster has a quorum that counts."""
 
-    def alone(self: Case, claimant: Any) -> bool:
+    def alone(self: RuleContext, claimant: Any) -> bool:
         return claimant.report is not None and claimant.report.quorate
 
-    return [(Case, "alone_quorate", alone)]
+    return [(RuleContext, "has_sole_quorum", alone)]
 
 
 # The rules.
@@ -116,8 +123,8 @@ def pause_forgotten() -> list[Patch]:
 def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
     return [
-        (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.snapshot),
-        (Outcomes, "wait", lambda *_: {"outcome": "accepted", "sentence": "accepted"}),
+        (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.state),
+        (RequestWaiter, "wait", lambda *_: {"outcome": "accepted", "sentence": "accepted"}),
     ]
 
 
@@ -125,11 +132,11 @@ def order_dropped() -> list[Patch]:
 def order_needs_no_claim() -> list[Patch]:
     """An order sends the address ahead of the service."""
 
-    def preferred(case: Case, _order: Any) -> Node | None:
-        others = (node for node in case.snapshot.nodes.values() if node is not case.holder)
-        return next(filter(case.order_to, others), None)
+    def preferred(case: RuleContext, _order: Any) -> Node | None:
+        others = (node for node in case.state.nodes.values() if node is not case.holder)
+        return next(filter(case.request_for, others), None)
 
-    return [(orders, "preferred", preferred)]
+    return [(orders, "find_claiming_target", preferred)]
 
 
 @mutant
@@ -153,13 +160,13 @@ def drift_kept() -> list[Patch]:
 @mutant
 def drift_without_patience() -> list[Patch]:
     """The metadata service's lag is taken for drift."""
-    return with_policy(drift_ms=1)
+    return with_policy(drift_grace_ms=1)
 
 
 @mutant
 def new_holder_has_a_way() -> list[Patch]:
     """A holder that its move made mute is taken for dead."""
-    return [(claims, "MAPPING_MS", 0)]
+    return [(claims, "ASSOCIATION_DELAY_MS", 0)]
 
 
 def _rules_without(*names: str) -> list[Patch]:
@@ -177,7 +184,7 @@ def with_policy(**changes: int) -> list[Patch]:
     """The patch that decides with other times than are deployed."""
     original = decision_package.decide
 
-    def decide(snapshot: Snapshot, resource: str, policy: Any, now_ms: int) -> Any:
+    def decide(snapshot: ClusterState, resource: str, policy: Any, now_ms: int) -> Any:
         return original(snapshot, resource, dataclasses.replace(policy, **changes), now_ms)
 
     return [(arbitration, "decide", decide)]
@@ -187,10 +194,10 @@ def with_policy(**changes: int) -> list[Patch]:
 def joining_holder_is_a_minority() -> list[Patch]:
     """A Pacemaker that has just started says nothing of a quorum, which counts as having none."""
 
-    def alone_quorate(self: Case, claimant: Node) -> bool:
+    def alone_quorate(self: RuleContext, claimant: Node) -> bool:
         mine, theirs = claimant.report, self.holder.report if self.holder else None
-        if mine is None or theirs is None or mine.quorum_mode not in REAL_QUORUM:
+        if mine is None or theirs is None or mine.quorum_mode not in EXCLUSIVE_QUORUM_MODES:
             return False
         return theirs.node_name not in mine.members and mine.quorate and not theirs.quorate
 
-    return [(Case, "alone_quorate", alone_quorate)]
+    return [(RuleContext, "has_sole_quorum", alone_quorate)]

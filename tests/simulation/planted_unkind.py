@@ -17,13 +17,13 @@ from eip_agent.followup import losses
 from eip_agent.followup import orders as agent_orders
 from eip_arbiter.arbitrate import lookups
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.registering import Registry
+from eip_arbiter.arbitrate.registering import Discovery
 from eip_arbiter.decision import case as case_module
 from eip_arbiter.decision import claims, orders, rules
-from eip_arbiter.decision.answers import answered
-from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Grant, Keep, Note
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.answers import update_replies
+from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision.outcome import Grant, Keep, Update
+from eip_arbiter.decision.snapshot import ClusterState
 from eip_arbiter.operate import orders as verbs
 from eip_arbiter.operate import pausing, requests
 from eip_arbiter.operate.requests import RefusedError
@@ -36,16 +36,16 @@ from simulation.planted_rules import replaced, with_policy
 @mutant
 def no_reading_is_a_release() -> list[Patch]:
     """A holder whose Pacemaker could not be asked has given up."""
-    original = case_module.Case.__dict__["holder_gave_up"].func
+    original = case_module.RuleContext.__dict__["holder_gave_up"].func
 
-    def gave_up(self: Case) -> str | None:
+    def gave_up(self: RuleContext) -> str | None:
         report = self.holder.report if self.holder else None
         if report and report.pacemaker_state in ("unknown", "offline"):
-            return claims.NOT_ONLINE["offline"]
+            return claims.NOT_ONLINE_REASONS["offline"]
         found: str | None = original(self)
         return found
 
-    return [cached(Case, "holder_gave_up", gave_up)]
+    return [cached(RuleContext, "holder_release_reason", gave_up)]
 
 
 @mutant
@@ -98,12 +98,12 @@ def back_off_outlives_its_reason() -> list[Patch]:
 @mutant
 def order_overtakes_a_call() -> list[Patch]:
     """An order does not wait for a move whose call is under way."""
-    original = rules.r020_order
+    original = rules.r020_failover_request
 
-    def order(case: Case) -> Any:
-        standing = case.ordered.order
-        if standing and case.is_moving and orders.preferred(case, standing):
-            return Grant("R020", "it is ordered", case.rested_on, standing.target)
+    def order(case: RuleContext) -> Any:
+        standing = case.request_address.request
+        if standing and case.is_moving and orders.find_claiming_target(case, standing):
+            return Grant("R020", "it is ordered", case.read_set, standing.target)
         return original(case)
 
     return replaced("r020", order)
@@ -113,12 +113,12 @@ def order_overtakes_a_call() -> list[Patch]:
 def any_report_is_an_answer() -> list[Patch]:
     """A holder that reports, and says nothing of the resource, is waited for without end."""
 
-    def owes(self: Case) -> int:
+    def owes(self: RuleContext) -> int:
         report = self.holder.report if self.holder else None
         answered_at_ms = report.received_at_ms if report else self.address.changed_at_ms
-        return max(answered_at_ms, self.opened_at_ms or 0)
+        return max(answered_at_ms, self.challenge_opened_at_ms or 0)
 
-    return [cached(Case, "holder_owes_since_ms", owes)]
+    return [cached(RuleContext, "silence_since_ms", owes)]
 
 
 @mutant
@@ -126,8 +126,8 @@ def tags_are_read_once() -> list[Patch]:
     """Neither an agent's new start nor the watch looks the tags up again."""
     return [
         (Arbiter, "_refresh", lambda self, report, node: None),
-        (Registry, "agree_nodes", lambda self, snapshot, instances: snapshot),
-        (Registry, "agree", lambda self, snapshot, tagged, elsewhere=(): (snapshot, ())),
+        (Discovery, "sync_nodes", lambda self, snapshot, instances: snapshot),
+        (Discovery, "sync_addresses", lambda self, snapshot, tagged, elsewhere=(): (snapshot, ())),
     ]
 
 
@@ -149,31 +149,31 @@ def lost_copy_is_never_told() -> list[Patch]:
 @mutant
 def the_latest_of_a_name_wins() -> list[Patch]:
     """Of two nodes that say the same name, an order goes to the one that spoke last."""
-    original = Snapshot.nodes_named
+    original = ClusterState.find_nodes
 
-    def nodes_named(self: Snapshot, name: str) -> Any:
+    def nodes_named(self: ClusterState, name: str) -> Any:
         named = original(self, name)
         latest = max(named, key=lambda n: n.report.received_at_ms if n.report else 0, default=None)
         return (latest,) if latest else ()
 
-    return [(Snapshot, "nodes_named", nodes_named)]
+    return [(ClusterState, "find_nodes", nodes_named)]
 
 
 @mutant
 def later_pause_replaces_a_longer_one() -> list[Patch]:
     """A pause does not look at the one that stands."""
-    original = requests.known_cluster
+    original = requests.load_cluster
 
-    def known(store: Any, fields: Any) -> Snapshot:
+    def known(store: Any, fields: Any) -> ClusterState:
         return dataclasses.replace(original(store, fields), paused_until_ms=0)
 
-    return [(pausing, "known_cluster", known)]
+    return [(pausing, "load_cluster", known)]
 
 
 @mutant
 def answer_time_that_no_start_outlasts() -> list[Patch]:
     """The holder may be silent for longer than a start waits."""
-    return with_policy(answer_ms=17_500)
+    return with_policy(challenge_timeout_ms=17_500)
 
 
 @mutant
@@ -192,16 +192,16 @@ def refusals_are_not_remembered() -> list[Patch]:
 def split_brain_is_told_each_time() -> list[Patch]:
     """Each claim against a holder that answers is a line of the history."""
 
-    def forgetful(self: Arbiter, snapshot: Snapshot, address: Any, change: Any) -> Snapshot:
-        return original(self, snapshot, dataclasses.replace(address, answers={}), change)
+    def forgetful(self: Arbiter, snapshot: ClusterState, address: Any, change: Any) -> ClusterState:
+        return original(self, snapshot, dataclasses.replace(address, replies={}), change)
 
-    def split_brain(case: Case) -> Any:
+    def split_brain(case: RuleContext) -> Any:
         keep = rules.r072_split_brain(case)
         if not isinstance(keep, Keep):
             return None
-        told = answered(case, keep)
-        answers = told.answers if isinstance(told, Note) else case.address.answers
-        return Note("R072", keep.sentence, case.rested_on, answers, case.address.order)
+        told = update_replies(case, keep)
+        answers = told.replies if isinstance(told, Update) else case.address.replies
+        return Update("R072", keep.message, case.read_set, answers, case.address.request)
 
     original = Arbiter.commit
     return [*replaced("r072", split_brain), (Arbiter, "commit", forgetful)]

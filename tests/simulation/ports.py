@@ -15,22 +15,22 @@ from greenlet import getcurrent
 
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.product import (
-    NOT_FREE,
+    ALREADY_ASSOCIATED,
     NOTHING_SAID,
     Address,
     Association,
+    ClusterState,
     Committed,
-    Count,
+    Conflict,
+    Ec2Error,
     FailureKind,
     HistoryEntry,
-    LostRace,
     Membership,
-    MoveFailedError,
     Node,
     PauseSaid,
     Phase,
-    ReportSeen,
-    Snapshot,
+    ReportVersion,
+    VoteDecision,
 )
 
 if TYPE_CHECKING:
@@ -120,8 +120,8 @@ class Ports(_Steps):
                 outcome = act()
             if not wrote:
                 done(outcome)
-        found = getattr(outcome, "snapshot", outcome)
-        if isinstance(found, Snapshot):
+        found = getattr(outcome, "state", outcome)
+        if isinstance(found, ClusterState):
             invocation.snapshot, invocation.snapshot_at = found, self._loop.now
         if region.weather.strikes("dynamodb_lost_reply"):
             raise ServiceError("DynamoDB's reply was lost")
@@ -136,12 +136,14 @@ class Ports(_Steps):
             done=lambda outcome: region.watch.recorded(report, received_at_ms, outcome),
         )
 
-    def record_instance_state(self, instance_id: str, state: str, at_ms: int) -> Snapshot | None:
+    def record_instance_state(
+        self, instance_id: str, state: str, at_ms: int
+    ) -> ClusterState | None:
         """Passed on."""
         store = self._region.store
         return self._dynamodb(lambda: store.record_instance_state(instance_id, state, at_ms))
 
-    def read(self, cluster_id: str) -> Snapshot | None:
+    def read(self, cluster_id: str) -> ClusterState | None:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.read(cluster_id))
 
@@ -149,39 +151,42 @@ class Ports(_Steps):
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.register(cluster_id, node, addresses))
 
-    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.admit(snapshot, membership))
 
     def readdress(
-        self, snapshot: Snapshot, addresses: Mapping[str, Address]
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, addresses: Mapping[str, Address]
+    ) -> Committed | Conflict:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.readdress(snapshot, addresses))
 
     def forget(
-        self, snapshot: Snapshot, instance_ids: Collection[str], line: HistoryEntry | None = None
-    ) -> Committed | LostRace:
+        self,
+        snapshot: ClusterState,
+        instance_ids: Collection[str],
+        line: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.forget(snapshot, instance_ids, line))
 
     def commit(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         address: Address,
-        rested_on: tuple[ReportSeen, ...],
+        rested_on: tuple[ReportVersion, ...],
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Passed on."""
         region = self._region
-        before: list[Snapshot | None] = []
+        before: list[ClusterState | None] = []
 
-        def act() -> Committed | LostRace:
+        def act() -> Committed | Conflict:
             before.append(region.store.read(snapshot.cluster_id))
             return region.store.commit(snapshot, address, rested_on, line, told)
 
-        def done(outcome: Committed | LostRace) -> None:
+        def done(outcome: Committed | Conflict) -> None:
             if isinstance(outcome, Committed) and before[-1] is not None:
                 region.watch.committed(before[-1], address, snapshot)
 
@@ -191,31 +196,31 @@ class Ports(_Steps):
             self._stall(self.invocation())
         return outcome
 
-    def settle(
-        self, snapshot: Snapshot, address: Address, told: Collection[int] = ()
-    ) -> Committed | LostRace:
+    def confirm_move(
+        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+    ) -> Committed | Conflict:
         """Passed on."""
         region = self._region
 
-        def done(outcome: Committed | LostRace) -> None:
+        def done(outcome: Committed | Conflict) -> None:
             if isinstance(outcome, Committed):
                 region.watch.settled(snapshot, address)
 
-        return self._dynamodb(lambda: region.store.settle(snapshot, address, told), done=done)
+        return self._dynamodb(lambda: region.store.confirm_move(snapshot, address, told), done=done)
 
     def pause(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         until_ms: int,
         line: HistoryEntry | None = None,
         said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.pause(snapshot, until_ms, line, said))
 
     def vote(
-        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
+    ) -> Committed | Conflict:
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.vote(snapshot, count, line))
 
@@ -223,22 +228,22 @@ class Ports(_Steps):
         """Passed on."""
         self._dynamodb(lambda: self._region.store.append_history(entry))
 
-    def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
+    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
         """Passed on."""
-        self._dynamodb(lambda: self._region.store.drop_waiting(cluster_id, told))
+        self._dynamodb(lambda: self._region.store.remove_from_outbox(cluster_id, told))
 
-    def node(self, instance_id: str) -> tuple[str, Node] | None:
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
         """EC2's facts of an instance."""
         self._come(0.1)
         found = self._region.ec2.instances.get(instance_id)
         return (found.cluster_id, found.node) if found else None
 
-    def addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """EC2's addresses that are tagged for a cluster."""
         self._come(0.1)
         return self._region.ec2.tagged(cluster_id)
 
-    def siblings(self, cluster_id: str, _nodes: Collection[Node]) -> set[str]:
+    def find_sibling_interfaces(self, cluster_id: str, _nodes: Collection[Node]) -> set[str]:
         """All instances have one profile here."""
         ec2 = self._region.ec2
         tagged = (each for i, each in ec2.instances.items() if i not in ec2.untagged)
@@ -267,13 +272,13 @@ class ElasticIpPort(_Steps):
         asked_at = self._loop.now
         self._come(region.rng.uniform(*region.move_seconds))
         if region.ec2.refused[interface_id] > 0:
-            raise MoveFailedError(
+            raise Ec2Error(
                 "InvalidNetworkInterfaceID.NotFound", "it is not there", FailureKind.DENIED
             )
 
         def land() -> str:
             if not take and region.ec2.locate(allocation_id):
-                raise MoveFailedError(NOT_FREE, "it is with somebody", FailureKind.REJECTED)
+                raise Ec2Error(ALREADY_ASSOCIATED, "it is with somebody", FailureKind.REJECTED)
             lag = region.rng.uniform(0.2, region.metadata_lag_seconds)
             done = region.ec2.associate(
                 self._loop.now,
@@ -314,7 +319,7 @@ class ElasticIpPort(_Steps):
             self.wait(self.invocation(), after_ms / 1000)
         invocation = self._come(region.rng.uniform(0.1, 0.4))
         if region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         found = region.ec2.described(self._loop.now, allocation_id)
         self._gone(invocation)
         return found
@@ -323,19 +328,19 @@ class ElasticIpPort(_Steps):
         region, weather = self._region, self._region.weather
         if weather.strikes("ec2_error"):
             self.wait(invocation, region.rng.choice((0.3, EC2_CLIENT_SECONDS)))
-            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         if weather.strikes("ec2_late"):
 
             def land_late() -> None:
-                with suppress(MoveFailedError):  # Nobody hears EC2's no any more.
+                with suppress(Ec2Error):  # Nobody hears EC2's no any more.
                     land()
 
             self._loop.at(region.until_calm(region.rng.uniform(5.0, 120.0)), land_late)
             self.wait(invocation, EC2_CLIENT_SECONDS)
-            raise MoveFailedError("ReadTimeoutError", "no answer")
+            raise Ec2Error("ReadTimeoutError", "no answer")
         association_id = land()
         if weather.strikes("ec2_lost_reply"):
             self.wait(invocation, EC2_CLIENT_SECONDS)
-            raise MoveFailedError("ReadTimeoutError", "no answer")
+            raise Ec2Error("ReadTimeoutError", "no answer")
         self._gone(invocation)
         return association_id

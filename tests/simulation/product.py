@@ -33,75 +33,80 @@ from eip_agent.settings import Settings
 from eip_arbiter.arbitrate.announcing import (
     ADDRESS_MOVED,
     HEARTBEAT,
-    PROBLEM_BEGAN,
-    PROBLEM_ENDED,
-    Announcement,
+    PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
+    Notification,
 )
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EC2_GLANCE_CONFIG, EC2_WATCH_CONFIG
+from eip_arbiter.aws.clients import (
+    DYNAMODB_CONFIG,
+    EC2_CONFIG,
+    EC2_RECONCILER_CONFIG,
+    EC2_ROUTE_READ_CONFIG,
+)
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
 from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.aws.ec2_routes import Ec2Routes
-from eip_arbiter.aws.route_tables import KIND, Place
-from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES
-from eip_arbiter.aws.state_item import from_snapshot
+from eip_arbiter.aws.ec2_routes import RouteProvider
+from eip_arbiter.aws.route_tables import ROUTE_KIND, RouteSet
+from eip_arbiter.aws.route_tags import ROUTE_TAG_PREFIX, TAG_ROUTES
+from eip_arbiter.aws.state_item import encode_state_for_nodes
 from eip_arbiter.decision import decide, members, votes
-from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.forgetting import MOST_FORMER, former_with, unheld
+from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision.forgetting import MAX_TOMBSTONES, build_tombstones, release_addresses
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.outcome import ReportVersion, get_report_versions
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.decision.snapshot import (
     ELASTIC_IP,
-    GOING_INSTANCE,
+    SHUTDOWN_STATES,
     Address,
-    Ec2Evidence,
-    FormerReport,
+    ClusterState,
+    FailoverRequest,
     HistoryEntry,
+    InstanceStateEvent,
     Node,
-    Order,
     Phase,
-    Snapshot,
-    Taken,
-    overtaken_by,
+    Takeover,
+    Tombstone,
+    list_superseded_states,
 )
 from eip_arbiter.decision.transition import InvariantViolatedError
-from eip_arbiter.decision.votes import Count
-from eip_arbiter.fleet.clusters import Read
+from eip_arbiter.decision.votes import VoteDecision
+from eip_arbiter.fleet.clusters import ClusterRecord
 from eip_arbiter.handlers.api import ApiHandler
 from eip_arbiter.handlers.arbitration import ArbitrationHandler
 from eip_arbiter.handlers.reconciler import ReconcilerHandler
-from eip_arbiter.looks import Outside, Seen
+from eip_arbiter.looks import CheckResult, ProbeResult
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.ports import (
-    NOT_FREE,
+    ALREADY_ASSOCIATED,
     NOTHING_SAID,
     Association,
     Committed,
+    Conflict,
+    Ec2Error,
     FailureKind,
-    LostRace,
-    MoveFailedError,
     PauseSaid,
     StaleReport,
     Store,
-    StoreUnansweredError,
-    Surveyed,
-    Tagged,
+    StoreError,
+    TaggedAddresses,
+    TagScan,
     Unregistered,
 )
-from eip_arbiter.problem import RUNBOOK, SEVERITIES
+from eip_arbiter.problem import RUNBOOK_SECTIONS, SEVERITIES
 from eip_arbiter.settings import read_settings
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.watch.watching import Reconciler
 from eip_contract.report import NodeReport
 from eip_contract.state_item import ClusterStatus
 
 _EVENT_TYPES = {
     ADDRESS_MOVED: "moved",
     HEARTBEAT: "heartbeat",
-    PROBLEM_BEGAN: "opened",
-    PROBLEM_ENDED: "resolved",
+    PROBLEM_OPENED: "opened",
+    PROBLEM_RESOLVED: "resolved",
 }
 
 
@@ -120,15 +125,15 @@ def load_policy() -> Policy:
     return read_settings(environment).policy
 
 
-def describe_notification(notification: Announcement) -> dict[str, str | int]:
+def describe_notification(notification: Notification) -> dict[str, str | int]:
     """Return a notification's fields for the digest.
 
     The kind and severity of a problem are given by their rank, so that they can be renamed.
     """
     detail = notification.detail
-    fields: dict[str, str | int] = {"type": _EVENT_TYPES[notification.kind]}
-    if notification.kind in (PROBLEM_BEGAN, PROBLEM_ENDED):
-        fields["problem"] = list(RUNBOOK).index(detail["kind"])
+    fields: dict[str, str | int] = {"type": _EVENT_TYPES[notification.detail_type]}
+    if notification.detail_type in (PROBLEM_OPENED, PROBLEM_RESOLVED):
+        fields["problem"] = list(RUNBOOK_SECTIONS).index(detail["kind"])
         fields["severity"] = SEVERITIES.index(detail["severity"])
     return fields
 

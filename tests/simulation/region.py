@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, from_attribute, read_plain
+from eip_contract.state_item import ClusterStatus, from_attribute, read_plain_status
 from lambda_context import FakeLambdaContext
 
 from simulation import lambda_events, versions
@@ -26,15 +26,15 @@ from simulation.product import (
     ApiHandler,
     Arbiter,
     ArbitrationHandler,
+    ClusterState,
+    Ec2Error,
     Inspection,
     Kinds,
-    MoveFailedError,
     ReconcilerHandler,
     Settings,
-    Snapshot,
     load_policy,
 )
-from simulation.product import Watch as WatchFunction
+from simulation.product import Reconciler as WatchFunction
 from simulation.region_ports import (
     NotedStore,
     Notices,
@@ -116,7 +116,7 @@ class Region:
         self._kept_back: dict[str, Callable[[], None] | None] = {}
         self._held: dict[str, list[Callable[[], None]]] = {}
         self._lags_since: dict[str, float] = {}
-        self._statuses: dict[str, tuple[Snapshot | None, ClusterStatus | None]] = {}
+        self._statuses: dict[str, tuple[ClusterState | None, ClusterStatus | None]] = {}
         self.policy = load_policy()
         ports = RegionPorts(self)
         self._seen_by_watch: dict[str, Any] = {}
@@ -127,7 +127,7 @@ class Region:
             telemetry=Telemetry(tell, watch.record_rule),
             policy=self.policy,
             clock=self.clock_ms,
-            announcer=Notices(self),
+            notifier=Notices(self),
         )
         loop.at(WATCH_SECONDS * rng.random(), self._look)
 
@@ -260,7 +260,7 @@ class Region:
         self._statuses[cluster_id] = (snapshot, status)
         return status
 
-    def _as_status(self, snapshot: Snapshot) -> ClusterStatus:
+    def _as_status(self, snapshot: ClusterState) -> ClusterStatus:
         is_newer = self.newer == versions.STACK
         return versions.from_newer_stack(snapshot) if is_newer else to_status(snapshot)
 
@@ -317,7 +317,9 @@ class Region:
         if not isinstance(response, dict) or response["statusCode"] != HTTPStatus.OK:
             return None
         item = {k: from_attribute(v) for k, v in json.loads(response["body"])["Item"].items()}
-        return read_plain(versions.newer_item(item) if self.newer == versions.STACK else item)
+        return read_plain_status(
+            versions.newer_item(item) if self.newer == versions.STACK else item
+        )
 
     def hold(self, instance_id: str) -> list[Callable[[], None]]:
         """From now on the bus keeps all that a node says; returns where."""
@@ -350,7 +352,7 @@ class Region:
             try:
                 self._fail_if_down()
                 handle()
-            except (Killed, ServiceError, MoveFailedError):
+            except (Killed, ServiceError, Ec2Error):
                 if retries:
                     delay = self.rng.uniform(*RETRY_SECONDS)
                     self.loop.at(delay, lambda: self.invoke(handle, retries - 1))

@@ -18,23 +18,23 @@ from simulation.product import (
     ELASTIC_IP,
     NOTHING_SAID,
     Address,
-    Announcement,
     Association,
+    CheckResult,
+    ClusterRecord,
+    ClusterState,
     Committed,
+    Conflict,
+    Ec2Error,
     FailureKind,
     HistoryEntry,
     Kinds,
-    LostRace,
-    MoveFailedError,
     Node,
-    Outside,
+    Notification,
     PauseSaid,
-    Read,
-    ReportSeen,
-    Seen,
-    Snapshot,
-    Surveyed,
-    Tagged,
+    ProbeResult,
+    ReportVersion,
+    TaggedAddresses,
+    TagScan,
     describe_notification,
 )
 
@@ -53,26 +53,26 @@ class NotedStore(MemoryStore):
     """Notes what an invocation changed, even where the reply never reaches it."""
 
     told_of_registration: Callable[[str], None] | None = None
-    told_of_pause: Callable[[Snapshot, int], None] | None = None
+    told_of_pause: Callable[[ClusterState, int], None] | None = None
 
     def commit(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         address: Address,
-        rested_on: tuple[ReportSeen, ...],
+        rested_on: tuple[ReportVersion, ...],
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """As the memory store does."""
         return self._noted("address", super().commit(snapshot, address, rested_on, line, told))
 
     def pause(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         until_ms: int,
         line: HistoryEntry | None = None,
         said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """As the memory store does."""
         before = self.read(snapshot.cluster_id)
         outcome = self._noted("pause", super().pause(snapshot, until_ms, line, said))
@@ -91,10 +91,10 @@ class NotedStore(MemoryStore):
         """As the memory store does."""
         super().append_history(entry)
         if invocation := current_invocation():
-            invocation.wrote += (f"history {entry.sentence}",)
+            invocation.wrote += (f"history {entry.prefixed_message}",)
 
     @staticmethod
-    def _noted(what: str, outcome: Committed | LostRace) -> Committed | LostRace:
+    def _noted(what: str, outcome: Committed | Conflict) -> Committed | Conflict:
         invocation = current_invocation()
         if invocation and isinstance(outcome, Committed):
             invocation.wrote += (what,)
@@ -125,7 +125,7 @@ class CountedEc2(ElasticIpPort):
         if self._region.ec2.refusing:
             self._region.ec2.refusing -= 1
             self._come(0.3)
-            raise MoveFailedError("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
         return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
 
     def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
@@ -133,7 +133,7 @@ class CountedEc2(ElasticIpPort):
         self._region.watch.record("ec2-call", call="dry-run", subject=interface_id)
         self._come(DRY_RUN_SECONDS)
         if self._region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         refused = self._region.ec2.refused[interface_id] > 0
         return "InvalidNetworkInterfaceID.NotFound" if refused else None
 
@@ -155,7 +155,7 @@ class RegionPorts(Ports):
         super().__init__(region)
         self.floating_ips: CountedEc2 = CountedEc2(region)
 
-    def node(self, instance_id: str) -> tuple[str, Node] | None:
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
         """EC2's facts of an instance, with no cluster where it has no tag."""
         region = self._region
         region.watch.called_ec2("describe", instance_id)
@@ -167,20 +167,20 @@ class RegionPorts(Ports):
             return region.ec2.typos.get(instance_id, ""), found.node
         return found.cluster_id, found.node
 
-    def addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """EC2's addresses that are tagged for a cluster."""
         region = self._region
         region.watch.called_ec2("describe", cluster_id)
         self._describe()
         found = region.ec2.tagged(cluster_id)
         for kind in region.moved_kinds:
-            found += kind.tagged(cluster_id).get(cluster_id, Tagged()).addresses
+            found += kind.tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
         return found
 
     def _describe(self) -> None:
         self._come(0.1)
         if self._region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
 
 class Notices:
@@ -188,20 +188,20 @@ class Notices:
 
     def __init__(self, region: Region) -> None:
         self._region = region
-        self._waiting: list[Announcement] = []
+        self._waiting: list[Notification] = []
 
-    def announce(self, announcement: Announcement) -> None:
+    def enqueue(self, announcement: Notification) -> None:
         """Takes one in."""
         self._waiting.append(announcement)
 
-    def send(self) -> bool:
+    def flush(self) -> bool:
         """Sends what was taken in."""
         waiting, self._waiting = self._waiting, []
         for one in waiting:
             about = one.detail.get("resource") or one.detail.get("key", "")
             watch, cluster_id = self._region.watch, one.detail.get("cluster_id", "")
             watch.record("alert", cluster=cluster_id, **describe_notification(one))
-            watch.noticed(one.kind, cluster_id, about)
+            watch.noticed(one.detail_type, cluster_id, about)
         return True
 
 
@@ -210,32 +210,32 @@ class Preflight(CountedEc2):
 
     name = ELASTIC_IP
 
-    def surveyed(self) -> Surveyed:
+    def scan_tags(self) -> TagScan:
         """The tagged addresses of every kind, and where they are."""
-        return Kinds(self, *self._region.surveyed_kinds).surveyed()
+        return Kinds(self, *self._region.surveyed_kinds).scan_tags()
 
     def knows(self, any_id: str) -> bool:
         """As the shipped kind."""
         return any_id.startswith("eip")
 
-    def reached(self, _cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
         """As the shipped kind: the whole Internet reaches them."""
         return []
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """The tagged addresses, and where they are."""
         ec2 = self._region.ec2
         self._asked()
-        found: dict[str, Tagged] = {}
+        found: dict[str, TaggedAddresses] = {}
         for owner in sorted({owner for owner, _ in ec2.addresses.values()}):
             addresses = ec2.tagged(owner)
             if addresses and cluster_id in (None, owner):
                 now = self._loop.now
                 places = {a.allocation_id: ec2.described(now, a.allocation_id) for a in addresses}
-                found[owner] = Tagged(addresses, places)
+                found[owner] = TaggedAddresses(addresses, places)
         return found
 
-    def instances(self) -> Mapping[str, tuple[str, Node]]:
+    def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
         """The tagged instances."""
         ec2 = self._region.ec2
         self._asked()
@@ -249,7 +249,7 @@ class Preflight(CountedEc2):
         self._region.watch.record("ec2-call", call="describe", subject=None)
         self._come(DESCRIBE_SECONDS)
         if self._region.weather.strikes("ec2_error"):
-            raise MoveFailedError("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
     def dry_run(self, allocation_id: str, interface_id: str, *place: str) -> str | None:
         """Why EC2 would refuse."""
@@ -266,15 +266,15 @@ class WatchMemory:
         self._dynamodb = Ports(region)._dynamodb  # noqa: SLF001 - the same table
         self._region, self._kept = region, kept
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         """The clusters that were looked at before."""
         return self._dynamodb(lambda: self._kept.get("", frozenset()))
 
-    def read(self, cluster_ids: Sequence[str]) -> list[Read]:
+    def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
         """None of them, so that each is read alone, in a call that the weather may strike."""
-        return [Read(each, why="left out") for each in cluster_ids]
+        return [ClusterRecord(each, error="left out") for each in cluster_ids]
 
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """Return the newest history entries of a cluster, newest first."""
 
         def query() -> tuple[HistoryEntry, ...]:
@@ -283,31 +283,31 @@ class WatchMemory:
 
         return self._dynamodb(query)
 
-    def clear(self, _snapshot: Snapshot) -> bool:
+    def clear(self, _snapshot: ClusterState) -> bool:
         """Fail, because no simulated operator removes a cluster."""
         raise AssertionError("the simulation does not use `leave`")
 
-    def silence(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         """Nobody silences anything here."""
 
-    def ran(self, at_ms: int) -> int:
+    def record_run(self, at_ms: int) -> int:
         """Remembers this run, and gives the one before."""
         before, self._kept["*"] = self._kept.get("*", 0), at_ms
         return int(before)
 
-    def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         """Remembers which clusters there are."""
         self._dynamodb(lambda: self._kept.__setitem__("", cluster_ids))
 
-    def seen(self, cluster_id: str) -> Seen:
+    def read_last_check(self, cluster_id: str) -> CheckResult:
         """What the last look at the cluster found."""
-        found: Seen = self._dynamodb(lambda: self._kept.get(cluster_id, Seen()))
+        found: CheckResult = self._dynamodb(lambda: self._kept.get(cluster_id, CheckResult()))
         return found
 
-    def keep_seen(self, cluster_id: str, seen: Seen) -> None:
+    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
         """Remembers what a look found."""
         self._dynamodb(lambda: self._kept.__setitem__(cluster_id, seen))
 
-    def outside(self) -> Mapping[str, Outside]:
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """Nobody looks from there."""
         return {}

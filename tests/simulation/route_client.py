@@ -18,10 +18,10 @@ from simulation import clock
 from simulation.ports import _Steps
 from simulation.product import (
     EC2_CONFIG,
-    EC2_GLANCE_CONFIG,
-    EC2_WATCH_CONFIG,
+    EC2_RECONCILER_CONFIG,
+    EC2_ROUTE_READ_CONFIG,
     Association,
-    Ec2Routes,
+    RouteProvider,
 )
 
 if TYPE_CHECKING:
@@ -179,7 +179,7 @@ def _error(operation: str, code: str, status: int) -> ClientError:
     return ClientError(answer, operation)
 
 
-class NotedRoutes(Ec2Routes):
+class NotedRoutes(RouteProvider):
     """The shipped adapter; judges are told of its calls as of those for Elastic IPs."""
 
     def __init__(self, region: Region, tables: RouteTables, changes: Config, looks: Config) -> None:
@@ -216,9 +216,9 @@ class NotedRoutes(Ec2Routes):
 
 def of_moves(region: Region, tables: RouteTables) -> NotedRoutes:
     """The adapter with the clients of the functions that move addresses."""
-    return NotedRoutes(region, tables, EC2_CONFIG, EC2_GLANCE_CONFIG)
+    return NotedRoutes(region, tables, EC2_CONFIG, EC2_ROUTE_READ_CONFIG)
 
 
 def of_looks(region: Region, tables: RouteTables) -> NotedRoutes:
     """The adapter with the client of the watch, which only looks."""
-    return NotedRoutes(region, tables, EC2_WATCH_CONFIG, EC2_WATCH_CONFIG)
+    return NotedRoutes(region, tables, EC2_RECONCILER_CONFIG, EC2_RECONCILER_CONFIG)

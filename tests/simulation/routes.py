@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from simulation.ec2 import DESCRIBED_SECONDS, DESCRIBED_SOONER, MEDDLED, Landing, ModelEc2
-from simulation.product import DECLARED, TAG_ROUTES, Address, Association, Place
+from simulation.product import ROUTE_TAG_PREFIX, TAG_ROUTES, Address, Association, RouteSet
 
 DEFAULT_ROUTE = "0.0.0.0/0"
 
@@ -68,7 +68,7 @@ class RouteTables:
         """Declares an address in its tables, and makes its routes as an operator does."""
         allocation_id = address.allocation_id
         self._ec2.addresses[allocation_id] = (cluster_id, address)
-        place = Place.of(allocation_id)
+        place = RouteSet.of(allocation_id)
         for table_id in place.tables:
             gateway = f"igw-{vpc_id.removeprefix('vpc-')}"
             self._tables.setdefault(table_id, Table(table_id, vpc_id, {DEFAULT_ROUTE: gateway}))
@@ -77,14 +77,14 @@ class RouteTables:
 
     def lead_all(self, now: float, allocation_id: str, interface_id: str, *, lag: float) -> None:
         """Somebody changes all routes of an address by hand, or deletes them for ""."""
-        for table_id in Place.of(allocation_id).tables:
+        for table_id in RouteSet.of(allocation_id).tables:
             self.lead_by_hand(now, table_id, allocation_id, interface_id, lag=lag)
 
     def lead_by_hand(
         self, now: float, table_id: str, allocation_id: str, interface_id: str, *, lag: float
     ) -> None:
         """Somebody changes one route of an address by hand, or deletes it for ""."""
-        destination = Place.of(allocation_id).destination
+        destination = RouteSet.of(allocation_id).destination
         self.change(now, table_id, destination, interface_id, term=MEDDLED, asked_at=now, lag=lag)
 
     def change(
@@ -119,7 +119,7 @@ class RouteTables:
 
     def _whole(self, allocation_id: str) -> Association | None:
         """Where all routes of an address lead, None while they differ."""
-        place = Place.of(allocation_id)
+        place = RouteSet.of(allocation_id)
         targets = {self._tables[name].routes.get(place.destination, "") for name in place.tables}
         return _at(allocation_id, targets.pop()) if len(targets) == 1 else None
 
@@ -167,7 +167,7 @@ class RouteTables:
             return 0.0
         return max(
             math.inf if self.is_forbidden(table_id) else self._refused_until.get(table_id, 0.0)
-            for table_id in Place.of(allocation_id).tables
+            for table_id in RouteSet.of(allocation_id).tables
         )
 
     # What EC2 tells.
@@ -194,7 +194,7 @@ class RouteTables:
             address = self._ec2.retagged.get(allocation_id, address)
             waits = "" if address.serve_without else " serve-without=no"
             said = f"{cluster_id} resource={address.resource}{waits}"
-            tags[f"{DECLARED}{destination}"] = said
+            tags[f"{ROUTE_TAG_PREFIX}{destination}"] = said
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 

@@ -111,7 +111,7 @@ def _is_start_disturbed(watch: Watch, node: Node, address: Address, began: float
         ledger.covers(Allowance.RECENT_FAULT, began - troubled_at)
         or ledger.allows(Allowance.AWS_FAULT, has_aws_fault)
         or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
-        or ledger.allows(Allowance.PAUSED, address.order or node.cluster_id in watch.paused_from)
+        or ledger.allows(Allowance.PAUSED, address.request or node.cluster_id in watch.paused_from)
     )
 
 
@@ -251,7 +251,7 @@ def _may_trust_metadata(watch: Watch, node: Node, address: Address) -> bool:
         and landing.after
         and landing.after.interface_id == node.interface_id
     ]
-    is_shown = ec2.addresses[address.allocation_id][1].public_ip in node.metadata_ips()
+    is_shown = ec2.addresses[address.allocation_id][1].ip in node.metadata_ips()
     since = max(arrivals, default=NEVER)
     return is_shown and ledger.covers(Allowance.IP_MOVED_EXTERNALLY, watch.now - since)
 

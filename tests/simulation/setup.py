@@ -96,7 +96,7 @@ class Setup:
     faults: tuple[Fault, ...]
     serial: bool
     calm_from: float
-    answer_ms: int = 3_000
+    challenge_timeout_ms: int = 3_000
     calm_seconds: float | None = None
     blocks: bool = True
     plain: bool = False
@@ -210,7 +210,7 @@ def _with_elastic_ips(seed: int) -> Setup:
         later=0.4 <= second < 0.6,
         spares=tuple(size > 2 and rng.random() < 0.4 for size in sizes),
         skews=_skews(rng) if rng.random() < 0.25 else (),
-        answer_ms=rng.choice((3_000, 3_000, 3_000, LONGEST_ANSWER_MS)),
+        challenge_timeout_ms=rng.choice((3_000, 3_000, 3_000, LONGEST_ANSWER_MS)),
         public_ways=public_ways,
         second_way=second_way,
         start_seconds=start_seconds,
@@ -240,7 +240,7 @@ def aimed_setup(seed: int, kinds: list[str]) -> Setup:
         faults=tuple(faults),
         serial=False,
         calm_from=faults[-1].at + faults[-1].seconds + rng.uniform(1.0, 20.0),
-        answer_ms=rng.choice((3_000, LONGEST_ANSWER_MS)),
+        challenge_timeout_ms=rng.choice((3_000, LONGEST_ANSWER_MS)),
         blocks=rng.random() < 0.75,
         plain=plain,
         spares=(False,),

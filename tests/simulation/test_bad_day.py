@@ -12,7 +12,7 @@ from simulation.stage import Stage
 
 @pytest.fixture
 def stage() -> Stage:
-    return Stage(1, answer_ms=3_000)
+    return Stage(1, challenge_timeout_ms=3_000)
 
 
 def lose_power(stage: Stage) -> float:

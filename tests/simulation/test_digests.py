@@ -50,7 +50,7 @@ def test_events_of_a_failover_include_the_fault_the_rule_and_the_ec2_call() -> N
 
 
 def test_digest_changes_when_the_failover_takes_longer() -> None:
-    slower = replace(FAILOVER, answer_ms=FAILOVER.answer_ms + 500)
+    slower = replace(FAILOVER, challenge_timeout_ms=FAILOVER.challenge_timeout_ms + 500)
     assert run(slower).digest != run(FAILOVER).digest
 
 

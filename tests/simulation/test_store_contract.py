@@ -25,12 +25,12 @@ from simulation.both_stores import (
     unheld,
 )
 from simulation.product import (
+    ClusterState,
     Committed,
-    LostRace,
-    Order,
+    Conflict,
+    FailoverRequest,
     PauseSaid,
     Phase,
-    Snapshot,
     StaleReport,
     Unregistered,
 )
@@ -62,7 +62,7 @@ def test_only_a_newer_report_is_taken(
     )
     if taken:
         assert isinstance(outcome, Committed)
-        newest = outcome.snapshot.nodes[builders.N1].report
+        newest = outcome.state.nodes[builders.N1].report
         assert newest is not None
         assert (newest.incarnation, newest.seq, newest.received_at_ms) == (
             incarnation,
@@ -80,10 +80,10 @@ def test_it_is_kept_how_late_a_report_came(subject: Subject, cluster_id: str, la
     read = subject.store.read(cluster_id)
     assert isinstance(outcome, Committed)
     assert read is not None
-    for snapshot in (outcome.snapshot, read):
+    for snapshot in (outcome.state, read):
         newest = snapshot.nodes[builders.N1].report
         assert newest is not None
-        assert (newest.late_ms, newest.said_at_ms) == (late_ms, NOW + 5 - late_ms)
+        assert (newest.delay_ms, newest.sent_at_ms) == (late_ms, NOW + 5 - late_ms)
 
 
 @pytest.mark.usefixtures("known")
@@ -91,42 +91,44 @@ def test_an_alarm_begins_once_and_ends(subject: Subject, cluster_id: str) -> Non
     begins = []
     for seq, lost in ((2, ("n2",)), (3, ("n2",)), (4, ()), (5, ("n2",))):
         subject.store.record_report(report(cluster_id, seq=seq, lost=lost), NOW + seq)
-        begins.append(read(subject, cluster_id).nodes[builders.N1].alarm_since_ms)
+        begins.append(read(subject, cluster_id).nodes[builders.N1].challenge_since_ms)
     assert begins == [NOW + 2, NOW + 2, None, NOW + 5]
 
 
 def test_a_report_changes_no_version_and_a_commit_does(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).version == known.version
     outcome = subject.store.commit(known, granted(known), ())
     assert isinstance(outcome, Committed)
-    assert outcome.snapshot.version == known.version + 1
-    assert outcome.snapshot.addresses["eip"] == granted(known)
-    assert outcome.snapshot.addresses["vip"] == known.addresses["vip"]
+    assert outcome.state.version == known.version + 1
+    assert outcome.state.addresses["eip"] == granted(known)
+    assert outcome.state.addresses["vip"] == known.addresses["vip"]
 
 
-def test_a_commit_is_lost_to_another_commit(subject: Subject, known: Snapshot) -> None:
+def test_a_commit_is_lost_to_another_commit(subject: Subject, known: ClusterState) -> None:
     subject.store.commit(known, granted(known, "vip"), ())
-    assert isinstance(subject.store.commit(known, granted(known), seen(known)), LostRace)
+    assert isinstance(subject.store.commit(known, granted(known), seen(known)), Conflict)
 
 
 def test_a_commit_is_lost_to_a_newer_report_it_rested_on(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, 2, seq=2), NOW)
-    assert isinstance(subject.store.commit(known, granted(known), seen(known)), LostRace)
+    assert isinstance(subject.store.commit(known, granted(known), seen(known)), Conflict)
     on_the_other = tuple(s for s in seen(known) if s.instance_id == builders.N1)
     assert isinstance(subject.store.commit(known, granted(known), on_the_other), Committed)
 
 
-def test_a_settlement_keeps_an_order_that_came_meanwhile(subject: Subject, known: Snapshot) -> None:
+def test_a_settlement_keeps_an_order_that_came_meanwhile(
+    subject: Subject, known: ClusterState
+) -> None:
     moving = subject.store.commit(known, granted(known), ())
     assert isinstance(moving, Committed)
-    order = Order("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
-    address = moving.snapshot.addresses["eip"]
-    ordered = subject.store.commit(moving.snapshot, replace(address, order=order), ())
+    order = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
+    address = moving.state.addresses["eip"]
+    ordered = subject.store.commit(moving.state, replace(address, request=order), ())
     assert isinstance(ordered, Committed)
     settled = replace(
         address,
@@ -135,53 +137,55 @@ def test_a_settlement_keeps_an_order_that_came_meanwhile(subject: Subject, known
         interface_id="eni-1",
         changed_at_ms=NOW + 3,
     )
-    outcome = subject.store.settle(moving.snapshot, settled)
+    outcome = subject.store.confirm_move(moving.state, settled)
     assert isinstance(outcome, Committed)
-    assert outcome.snapshot.addresses["eip"] == replace(settled, order=order)
-    assert isinstance(subject.store.settle(moving.snapshot, settled), LostRace)
+    assert outcome.state.addresses["eip"] == replace(settled, request=order)
+    assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
 
 
 def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
-    subject: Subject, known: Snapshot
+    subject: Subject, known: ClusterState
 ) -> None:
     moving = subject.store.commit(known, granted(known), ())
     assert isinstance(moving, Committed)
-    address = moving.snapshot.addresses["eip"]
+    address = moving.state.addresses["eip"]
     later = replace(address, deadline_ms=address.deadline_ms + 1)
-    resumed = subject.store.commit(moving.snapshot, later, ())
+    resumed = subject.store.commit(moving.state, later, ())
     assert isinstance(resumed, Committed)
     settled = replace(address, phase=Phase.SETTLED, changed_at_ms=NOW + 3)
-    assert isinstance(subject.store.settle(moving.snapshot, settled), LostRace)
-    assert isinstance(subject.store.settle(resumed.snapshot, settled), Committed)
+    assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
+    assert isinstance(subject.store.confirm_move(resumed.state, settled), Committed)
 
 
-def test_a_settlement_ends_the_throttling(subject: Subject, known: Snapshot) -> None:
+def test_a_settlement_ends_the_throttling(subject: Subject, known: ClusterState) -> None:
     waits = replace(granted(known), throttled=True)
     outcome = subject.store.commit(known, waits, ())
     assert isinstance(outcome, Committed)
-    assert outcome.snapshot.addresses["eip"].throttled
+    assert outcome.state.addresses["eip"].throttled
     settled = replace(waits, phase=Phase.SETTLED, throttled=False)
-    after = subject.store.settle(outcome.snapshot, settled)
+    after = subject.store.confirm_move(outcome.state, settled)
     assert isinstance(after, Committed)
-    assert after.snapshot.addresses["eip"].throttled is False
+    assert after.state.addresses["eip"].throttled is False
 
 
-def test_a_settlement_of_a_former_term_or_move_is_lost(subject: Subject, known: Snapshot) -> None:
+def test_a_settlement_of_a_former_term_or_move_is_lost(
+    subject: Subject, known: ClusterState
+) -> None:
     first = subject.store.commit(known, granted(known), ())
     assert isinstance(first, Committed)
-    address = first.snapshot.addresses["eip"]
-    second = subject.store.commit(first.snapshot, replace(address, term=2), ())
+    address = first.state.addresses["eip"]
+    second = subject.store.commit(first.state, replace(address, term=2), ())
     assert isinstance(second, Committed)
     settled = replace(address, phase=Phase.SETTLED)
-    assert isinstance(subject.store.settle(first.snapshot, settled), LostRace)
+    assert isinstance(subject.store.confirm_move(first.state, settled), Conflict)
     # A move for a changed tag keeps the term, so the time of the change tells the two apart.
     later = replace(address, term=2, changed_at_ms=NOW + 1)
-    subject.store.commit(second.snapshot, later, ())
-    assert isinstance(subject.store.settle(second.snapshot, replace(settled, term=2)), LostRace)
+    subject.store.commit(second.state, later, ())
+    assert isinstance(subject.store.confirm_move(second.state, replace(settled, term=2)), Conflict)
 
 
 def test_a_node_that_registers_again_keeps_its_reports_and_the_grant(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.commit(known, granted(known), ())
     before = read(subject, cluster_id)
@@ -201,29 +205,29 @@ def test_ec2s_newest_word_stands(subject: Subject, cluster_id: str) -> None:
     # Both stores in one table: another test's cluster may have this instance by now.
     snapshot = subject.store.record_instance_state(builders.N1, "late", NOW)
     assert snapshot is not None
-    evidence = snapshot.nodes[builders.N1].ec2
+    evidence = snapshot.nodes[builders.N1].ec2_event
     assert evidence is not None
     assert (evidence.state, evidence.at_ms, evidence.incarnation) == ("stopped", NOW + 2, 1)
     assert cluster_id
 
 
 def test_a_pause_is_lost_to_a_commit_and_kept_by_what_follows(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     paused = subject.store.pause(known, NOW + 60_000)
     assert isinstance(paused, Committed)
-    assert isinstance(subject.store.pause(known, 0), LostRace)
-    subject.store.commit(paused.snapshot, granted(paused.snapshot), ())
+    assert isinstance(subject.store.pause(known, 0), Conflict)
+    subject.store.commit(paused.state, granted(paused.state), ())
     subject.store.record_report(report(cluster_id, seq=9), NOW)
     assert read(subject, cluster_id).paused_until_ms == NOW + 60_000
 
 
 def test_what_is_said_of_a_pause_lasts_as_long_as_it_and_no_longer(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     def said() -> tuple[str, str]:
         now = read(subject, cluster_id)
-        return now.paused_by, now.pause_replaced
+        return now.paused_by, now.replaced_pause
 
     subject.store.pause(known, NOW + 1, None, PauseSaid("by alice: kernel", "until noon"))
     assert said() == ("by alice: kernel", "until noon")
@@ -233,30 +237,34 @@ def test_what_is_said_of_a_pause_lasts_as_long_as_it_and_no_longer(
     assert said() == ("", "")
 
 
-def test_nodes_read_the_same_of_both(subject: Subject, cluster_id: str, known: Snapshot) -> None:
+def test_nodes_read_the_same_of_both(
+    subject: Subject, cluster_id: str, known: ClusterState
+) -> None:
     address = granted(
         known,
-        order=Order("o-1", builders.N2, force=False, issued_at_ms=NOW, until_ms=NOW + 9),
-        answers=refused(builders.N2, NOW),
+        request=FailoverRequest(
+            "o-1", builders.N2, force=False, issued_at_ms=NOW, until_ms=NOW + 9
+        ),
+        replies=refused(builders.N2, NOW),
     )
     subject.store.commit(known, address, ())
     status = subject.status(cluster_id)
     assert status is not None
     found = status.addresses["eip"]
     assert (found.holder, found.term, found.phase) == (builders.N1, 1, "moving")
-    assert (found.order_id, found.order_target, found.order_until_ms) == (
+    assert (found.request_id, found.request_target, found.request_until_ms) == (
         "o-1",
         builders.N2,
         NOW + 9,
     )
-    assert found.answers == refused(builders.N2, NOW)
+    assert found.replies == refused(builders.N2, NOW)
     assert status.last_reports == {builders.N1: (1, 1), builders.N2: (1, 1)}
     assert status.node_names == {builders.N1: "n1", builders.N2: "n2"}
 
 
 @pytest.mark.parametrize("count", [2, 10])
 def test_of_racing_commits_one_wins(
-    subject: Subject, cluster_id: str, known: Snapshot, count: int
+    subject: Subject, cluster_id: str, known: ClusterState, count: int
 ) -> None:
     outcomes: list[Any] = []
 
@@ -287,17 +295,17 @@ def test_of_racing_reports_the_newest_stays(subject: Subject, cluster_id: str, c
 
 
 def test_addresses_are_written_anew_all_at_once_unless_somebody_was_faster(
-    subject: Subject, cluster_id: str, known: Snapshot
+    subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     renamed = {"other": replace(known.addresses["eip"], resource="other", term=4)}
     outcome = subject.store.readdress(known, renamed)
     assert isinstance(outcome, Committed)
-    assert outcome.snapshot == read(subject, cluster_id)
-    assert outcome.snapshot.addresses == renamed
-    assert outcome.snapshot.nodes == known.nodes
-    assert isinstance(subject.store.readdress(known, known.addresses), LostRace)
-    old = subject.store.settle(known, replace(known.addresses["eip"], phase=Phase.SETTLED))
-    assert isinstance(old, LostRace)
+    assert outcome.state == read(subject, cluster_id)
+    assert outcome.state.addresses == renamed
+    assert outcome.state.nodes == known.nodes
+    assert isinstance(subject.store.readdress(known, known.addresses), Conflict)
+    old = subject.store.confirm_move(known, replace(known.addresses["eip"], phase=Phase.SETTLED))
+    assert isinstance(old, Conflict)
 
 
 def test_a_registration_says_where_the_instance_was_before(

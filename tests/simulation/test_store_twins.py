@@ -25,13 +25,13 @@ from simulation.both_stores import (
     unheld,
 )
 from simulation.product import (
-    GOING_INSTANCE,
+    SHUTDOWN_STATES,
+    ClusterState,
+    FailoverRequest,
     HistoryEntry,
-    Order,
     Phase,
-    Snapshot,
     Store,
-    Taken,
+    Takeover,
 )
 
 pytestmark = pytest.mark.long
@@ -62,7 +62,7 @@ class Twins:
         self.cluster_id, self.rng = f"twins-{seed}", random.Random(seed)
         # An instance points to one cluster, and all tests share a table: each seed has its own.
         self._first = 16 * (seed + 64)
-        self.old: list[Snapshot] = []
+        self.old: list[ClusterState] = []
         self.at_ms = NOW
 
     def step(self) -> None:
@@ -74,8 +74,8 @@ class Twins:
         answers = [self._answer(subject, name, number, retried) for subject in self.subjects]
         rng.random()
         assert answers[0] == answers[1], name
-        snapshot = getattr(answers[0], "snapshot", answers[0])
-        if isinstance(snapshot, Snapshot):
+        snapshot = getattr(answers[0], "state", answers[0])
+        if isinstance(snapshot, ClusterState):
             self.old.append(snapshot)
 
     def _answer(self, subject: Subject, name: str, number: int, retried: bool) -> Any:
@@ -91,7 +91,7 @@ class Twins:
         rng.setstate(state)
         return rng
 
-    def _old(self, rng: random.Random) -> Snapshot | None:
+    def _old(self, rng: random.Random) -> ClusterState | None:
         if not self.old:
             return None
         return self.old[-1] if rng.random() < 0.6 else rng.choice(self.old[-6:])
@@ -115,7 +115,7 @@ class Twins:
         rng = self._again(state)
         return store.record_instance_state(
             self._instance(number),
-            rng.choice(GOING_INSTANCE),
+            rng.choice(SHUTDOWN_STATES),
             (self.at_ms // 1000 - rng.randint(0, 1)) * 1000,  # EC2's events tell whole seconds
         )
 
@@ -161,22 +161,24 @@ class Twins:
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
-            taken=rng.choice(({}, {"i-1": Taken(1, self.at_ms, 0)})),
-            answers=rng.choice(({}, refused(self._instance(1), self.at_ms))),
-            order=rng.choice((None, Order("o", self._instance(2), True, self.at_ms, NOW))),
-            ended_orders=rng.choice(((), ("0123456789abcdef", "0123456789"))),
+            takeovers=rng.choice(({}, {"i-1": Takeover(1, self.at_ms, 0)})),
+            replies=rng.choice(({}, refused(self._instance(1), self.at_ms))),
+            request=rng.choice(
+                (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
+            ),
+            ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )
         rested_on = rng.choice(((), seen(snapshot)))
         return store.commit(
             snapshot, address, rested_on, self._line(snapshot, rng), self._told(rng)
         )
 
-    def _line(self, snapshot: Snapshot, rng: random.Random) -> HistoryEntry | None:
+    def _line(self, snapshot: ClusterState, rng: random.Random) -> HistoryEntry | None:
         return line(snapshot, at_ms=self.at_ms) if rng.random() < 0.7 else None
 
     def _told(self, rng: random.Random) -> list[int]:
         """Lines that wait, of which some wait no longer."""
-        waiting = self.old[-1].waiting if self.old else ()
+        waiting = self.old[-1].outbox if self.old else ()
         return [entry.version for entry in waiting if rng.random() < 0.5]
 
     def settle(self, store: Store, number: int, state: Any) -> Any:
@@ -186,7 +188,7 @@ class Twins:
             return None
         address = snapshot.addresses[rng.choice(sorted(snapshot.addresses))]
         association = rng.choice((None, f"eipassoc-{number}"))
-        return store.settle(
+        return store.confirm_move(
             snapshot,
             replace(
                 address,
@@ -215,7 +217,7 @@ class Twins:
     def tell(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002
         told = self._told(self._again(state))
         if told:
-            store.drop_waiting(self.cluster_id, told)
+            store.remove_from_outbox(self.cluster_id, told)
         return store.read(self.cluster_id)
 
     def read(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002

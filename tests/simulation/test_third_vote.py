@@ -18,7 +18,7 @@ import pytest
 from builders import NOW, POLICY, address, instance_id, node, node_report
 from eip_contract.reason_code import ReasonCode
 from eip_contract.report import NodeReport, Suspect
-from eip_contract.state_item import ClusterStatus, read_plain
+from eip_contract.state_item import ClusterStatus, read_plain_status
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
 
 from lab.limits import Allowance, Limit
@@ -26,13 +26,13 @@ from simulation.memory_store import MemoryStore
 from simulation.product import (
     NEVER,
     OPEN,
+    ClusterState,
     Committed,
     Lease,
     Node,
     PacemakerView,
     Sight,
-    Snapshot,
-    from_snapshot,
+    encode_state_for_nodes,
     voter,
     votes,
 )
@@ -160,21 +160,21 @@ class World:
     def record(self, m: Machine, report: NodeReport) -> None:
         written = self.store.record_report(report, self.now_ms)
         if isinstance(written, Committed):
-            self.tell(m, written.snapshot)
+            self.tell(m, written.state)
             # The function may stall between its decision and its write.
-            if count := votes.count(written.snapshot, POLICY, self.now_ms):
-                self.later(partial(self.commit, m, written.snapshot, count))
+            if count := votes.decide_vote(written.state, POLICY, self.now_ms):
+                self.later(partial(self.commit, m, written.state, count))
 
-    def commit(self, m: Machine, snapshot: Snapshot, count: votes.Count) -> None:
+    def commit(self, m: Machine, snapshot: ClusterState, count: votes.VoteDecision) -> None:
         written = self.store.vote(snapshot, count, None)
         if isinstance(written, Committed):
-            self.words.update(vote.word for vote in count.votes.values())
-            self.tell(m, written.snapshot)
+            self.words.update(vote.state for vote in count.votes.values())
+            self.tell(m, written.state)
 
-    def tell(self, m: Machine, snapshot: Snapshot) -> None:
+    def tell(self, m: Machine, snapshot: ClusterState) -> None:
         def arrive(incarnation: int = m.order[0]) -> None:
             if m.hears and m.order[0] == incarnation:
-                m.status = read_plain(from_snapshot(snapshot))
+                m.status = read_plain_status(encode_state_for_nodes(snapshot))
 
         self.later(arrive)
 
@@ -292,7 +292,7 @@ def _never_keeps(node: Node) -> Ballot:
 @pytest.mark.parametrize(
     ("module", "name", "value", "test"),
     [
-        (votes, "LAPSE_MS", 15_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (votes, "VOTE_EXPIRY_MS", 15_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
         (voter, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
         (
             voter,

@@ -15,7 +15,7 @@ import pytest
 from simulation import truth
 from simulation.node import Node
 from simulation.overlay import Overlay
-from simulation.product import Address, Case, Phase
+from simulation.product import Address, Phase, RuleContext
 from simulation.stage import Stage
 from simulation.test_standing_by import seed
 from simulation.world import SimulatedCluster
@@ -118,7 +118,7 @@ def test_ip_stays_when_the_service_returned_to_a_node_without_an_agent(
 
 
 def test_invariant_rejects_a_move_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Case, "move_waits_for", None)
+    monkeypatch.setattr(RuleContext, "move_blocked_by", None)
     stage = migrating_cluster(1)
     fail_over_and_back_without_ec2(stage)
     with pytest.raises(AssertionError, match="no_move_from_serving_to_stopped"):

@@ -22,7 +22,7 @@ from simulation import (
 )
 from simulation.clock import EPOCH_SECONDS
 from simulation.ec2 import Landing
-from simulation.product import Address, Committed, Snapshot
+from simulation.product import Address, ClusterState, Committed
 from simulation.watch import NEVER, Grant, Heard, Watch
 
 if TYPE_CHECKING:
@@ -49,8 +49,8 @@ class ToldByRegion(Watch):
             self.check(invariants.i8_own_cluster, report)
             # A write may be slow: what counts is when the arbiter got the report in its hands.
             at = received_at_ms / 1000 - EPOCH_SECONDS - self.world.region.clock_error()
-            heard = outcome.snapshot.nodes[report.instance_id].report
-            if heard and heard.late_ms > 1000 * Limit.LATE_REPORT.seconds:
+            heard = outcome.state.nodes[report.instance_id].report
+            if heard and heard.delay_ms > 1000 * Limit.LATE_REPORT.seconds:
                 # What EventBridge kept back is no answer to what was asked meanwhile.
                 at = self.sent[report.instance_id, report.incarnation, report.seq]
             self.heard[report.instance_id] = Heard(at, report)
@@ -62,7 +62,7 @@ class ToldByRegion(Watch):
             if report.incarnation > self.told_going.get(report.instance_id, report.incarnation):
                 del self.told_going[report.instance_id]
 
-    def committed(self, before: Snapshot, after: Address, read: Snapshot) -> None:
+    def committed(self, before: ClusterState, after: Address, read: ClusterState) -> None:
         """The store took a commit, which was decided on what was `read` before."""
         self._record_address("commit", before.cluster_id, after)
         old = before.addresses[after.resource]
@@ -72,12 +72,12 @@ class ToldByRegion(Watch):
             return
         self.check(invariants.i1_terms, before.cluster_id, old, after)
         stopped_target.record_decision(self, old, after)
-        if after.order and after.order != old.order:
-            self.orders_taken[after.order.id] = self.now
-            if not after.order.id.endswith("-back"):
-                self.check(operators.one_target, read, after.order.target)
-                self.cancelled.update([old.order.id] if old.order else ())
-            operators.follow(self, after.resource, after.order, self.now)
+        if after.request and after.request != old.request:
+            self.orders_taken[after.request.id] = self.now
+            if not after.request.id.endswith("-back"):
+                self.check(operators.one_target, read, after.request.target)
+                self.cancelled.update([old.request.id] if old.request else ())
+            operators.follow(self, after.resource, after.request, self.now)
         if after.term == old.term and after.holder == old.holder:
             self.check(routing.moved_back_was_away, old, after)
             return
@@ -131,7 +131,7 @@ class ToldByRegion(Watch):
             rule=address.rule,
             term=address.term,
             active=self.node(address.holder).key if address.holder else None,
-            requested=self.node(address.order.target).key if address.order else None,
+            requested=self.node(address.request.target).key if address.request else None,
         )
 
     def _note_grant(self, old: Address, after: Address) -> None:
@@ -146,7 +146,7 @@ class ToldByRegion(Watch):
         if not changed and waits and started is not None and after.rule != "R020":
             result.claim_to_grant.append(self.now - started)
 
-    def settled(self, snapshot: Snapshot, address: Address) -> None:
+    def settled(self, snapshot: ClusterState, address: Address) -> None:
         """The store took a settlement."""
         self._record_address("move-finished", snapshot.cluster_id, address)
         if self.world.region.is_of_old:
@@ -225,7 +225,7 @@ class ToldByRegion(Watch):
                 self._doubled.add(cluster_id)
                 self.violate(f"one_entry_each: {problem}")
 
-    def pause_written(self, before: Snapshot, until_ms: int) -> None:
+    def pause_written(self, before: ClusterState, until_ms: int) -> None:
         """The store took a pause, or its end."""
         self.record("pause", cluster=before.cluster_id, until_ms=until_ms)
         check = functools.partial(operators.pause_is_not_shortened, self, before, until_ms)

@@ -110,7 +110,7 @@ def problem_of(watch: Watch, cluster: SimulatedCluster, resource: str) -> str | 
     if len(running) != 1 or busy:
         return f"{name} runs on {[node.name for node in running]}, busy: {busy}"
     address = address_of(watch, cluster.cluster_id, resource)
-    if address.order:
+    if address.request:
         return f"{name} is still to be switched over"
     if is_misplaced(watch, cluster, resource):
         return f"{name} is not where {running[0].key} runs it"
@@ -230,7 +230,7 @@ def is_sent(watch: Watch, old: Address, after: Address) -> bool:
     """Whether an order sends an address to its new holder, or the rest of its group went first."""
     node = watch.node(after.holder or "")
     group = [address_of(watch, node.cluster_id, r) for r in node.cluster.configuration.group]
-    return any(a.order and a.order.target == after.holder for a in (old, *group)) or any(
+    return any(a.request and a.request.target == after.holder for a in (old, *group)) or any(
         other.holder == after.holder and other.granted_at_ms > old.granted_at_ms
         for other in group
         if other.resource != old.resource

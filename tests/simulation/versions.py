@@ -9,7 +9,7 @@ from eip_contract import state_item as key
 from eip_contract.report import NodeReport
 
 from simulation.memory_store import read_item
-from simulation.product import Snapshot, from_snapshot
+from simulation.product import ClusterState, encode_state_for_nodes
 
 STACK, AGENTS = "stack", "agents"
 ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}
@@ -25,14 +25,14 @@ def from_newer_agents(report: NodeReport) -> dict[str, Any]:
     return {**_with_more(detail), "resources": _each(resources), "suspects": suspects}
 
 
-def from_newer_stack(snapshot: Snapshot) -> key.ClusterStatus:
+def from_newer_stack(snapshot: ClusterState) -> key.ClusterStatus:
     """What a node reads of the state that a newer stack wrote."""
-    return read_item(newer_item(from_snapshot(snapshot)))
+    return read_item(newer_item(encode_state_for_nodes(snapshot)))
 
 
 def newer_item(item: Mapping[str, Any]) -> dict[str, Any]:
     """A plain state item with unknown keys, also in each node, report and address."""
-    parts = (key.MEMBERS, key.REPORTS, key.ADDRESSES)
+    parts = (key.NODES, key.REPORTS, key.ADDRESSES)
     return {**item, **ADDED, **{part: _each(item[part]) for part in parts}}
 
 

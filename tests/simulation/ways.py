@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from lab.limits import Allowance, Limit
 from simulation.ec2 import Landing
 from simulation.node import Node
-from simulation.product import Address, Association, Phase, Snapshot
+from simulation.product import Address, Association, ClusterState, Phase
 
 if TYPE_CHECKING:
     from simulation.watch import Watch
@@ -58,7 +58,7 @@ def is_cut_by_its_own_move(node: Node) -> bool:
 
 
 def i2_mute_by_a_move_to_it(
-    watch: Watch, before: Snapshot, old: Address, after: Address
+    watch: Watch, before: ClusterState, old: Address, after: Address
 ) -> str | None:
     """A holder is not taken for dead while a move to it, of any address, has cut its way to AWS.
 

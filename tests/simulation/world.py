@@ -87,7 +87,9 @@ class SimulatedCluster:
                 world.region.ec2.untagged.add(node.instance_id)
             ips = tuple(f"10.{index}.{n}.{peer.number}" for n in range(len(resources)))
             takes_any = setup.overlay is not None
-            facts = NodeFacts(node.instance_id, node.interface_id, ips, takes_any=takes_any)
+            facts = NodeFacts(
+                node.instance_id, node.interface_id, ips, source_dest_check_off=takes_any
+            )
             world.region.ec2.instances[node.instance_id] = Instance(self.cluster_id, facts)
         self._tag(world.region, index, setup)
 
@@ -206,8 +208,8 @@ class World:
         self.region.calm_from = setup.calm_from
         self.region.skews = setup.skews
         # Most runs keep the shipped default, so that the checks notice if it changes.
-        if setup.answer_ms != 1000 * Limit.RESPONSE.seconds:
-            self.region.set_policy(answer_ms=setup.answer_ms)
+        if setup.challenge_timeout_ms != 1000 * Limit.RESPONSE.seconds:
+            self.region.set_policy(challenge_timeout_ms=setup.challenge_timeout_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
         self.strangers = [Strangers(self, setup)] if setup.strangers else []
@@ -441,7 +443,7 @@ class World:
         )
         now, lag = self.loop.now, self.rng.uniform(0.2, 8.0)
         where = ec2.locate(allocation_id)
-        self.tell(f"somebody meddles with {address.public_ip}")
+        self.tell(f"somebody meddles with {address.ip}")
         if address.private_ip_index is None:
             to = "" if takes_off else node.interface_id
             self.region.routes.lead_all(now, allocation_id, to, lag=lag)

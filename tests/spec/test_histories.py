@@ -39,7 +39,7 @@ def simulated(seed: int) -> list[Raw]:
     world.run()
     entries = sorted(world.region.store.history.values(), key=lambda entry: entry.at_ms)
     return [
-        {**asdict(entry), "sentence": entry.text, "facts": entry.facts.to_json()}
+        {**asdict(entry), "sentence": entry.message, "facts": entry.facts.to_json()}
         for entry in entries
     ]
 

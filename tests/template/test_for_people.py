@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 from builders import N1, NOW, POLICY, address, claiming, decided, snapshot, standing_by
-from eip_arbiter.arbitrate.announcing import address_moved
+from eip_arbiter.arbitrate.announcing import build_move_notification
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.decision.outcome import Grant
-from eip_arbiter.decision.transition import apply
-from eip_arbiter.problem import RUNBOOK
+from eip_arbiter.decision.transition import apply_change
+from eip_arbiter.problem import RUNBOOK_SECTIONS
 from template.translated import EVENTS, SECTIONS, properties, rule_for, sample
 
 from lab.embedded import patterns
@@ -39,8 +39,8 @@ def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> No
         )
         grant = decided(snapshot(*nodes, at=at), now_ms)
         assert isinstance(grant, Grant)
-        at = apply(at, grant, POLICY, now_ms)
-        detail = address_moved(snapshot(at=at), at, None, grant.facts.reason).detail
+        at = apply_change(at, grant, POLICY, now_ms)
+        detail = build_move_notification(snapshot(at=at), at, None, grant.facts.reason).detail
         if not detail.get("quiet"):
             notices.append(detail["why"])
     assert len(notices) == 6
@@ -48,7 +48,7 @@ def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> No
 
 
 def test_a_notice_leads_to_a_section_of_the_runbook() -> None:
-    assert set(RUNBOOK.values()) <= SECTIONS
+    assert set(RUNBOOK_SECTIONS.values()) <= SECTIONS
 
 
 def test_the_dashboard_searches_for_metrics_that_are_written(

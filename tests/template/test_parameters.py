@@ -56,7 +56,7 @@ def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
         values = dict(zip(BOUNDED, corner, strict=True))
         settings = read_settings(environment(resources, values))
         assert timing_rule.holds(settings.policy)
-        assert settings.policy.drift_ms == values["DriftSeconds"] * 1000
+        assert settings.policy.drift_grace_ms == values["DriftSeconds"] * 1000
 
 
 def outside() -> list[tuple[str, str]]:

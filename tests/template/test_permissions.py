@@ -10,11 +10,11 @@ import pytest
 from eip_arbiter.arbitrate.announcing import (
     ADDRESS_MOVED,
     HEARTBEAT,
-    PROBLEM_BEGAN,
-    PROBLEM_ENDED,
+    PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
     SOURCE,
 )
-from eip_contract.envelope import SOURCE_PREFIX, source_for
+from eip_contract.envelope import SOURCE_PREFIX, build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 Statement = dict[str, Any]
@@ -160,7 +160,7 @@ MOVES = {ADDRESS_MOVED}
     [
         ("ArbitrateRole", MOVES),
         ("OperateRole", MOVES),
-        ("WatchRole", MOVES | {PROBLEM_BEGAN, PROBLEM_ENDED, HEARTBEAT}),
+        ("WatchRole", MOVES | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
     ],
 )
 def test_the_arbiter_announces_under_its_own_name_only(
@@ -219,7 +219,7 @@ class TestNodePolicy:
         instance = "i-0aaaaaaaaaaaaaaa1"
         arn = f"arn:aws:ec2:eu-central-1:123456789012:instance/{instance}"
         assert re.fullmatch(r"[^$]*\$\{ec2:SourceInstanceARN\}", allowed)
-        assert allowed.replace("${ec2:SourceInstanceARN}", arn) == source_for(
+        assert allowed.replace("${ec2:SourceInstanceARN}", arn) == build_event_source(
             "aws", "eu-central-1", "123456789012", instance
         )
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.operate.orders import WAIT_SECONDS
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from template.translated import EVENTS, properties, rule_for, sample
 
@@ -121,7 +121,7 @@ def test_the_rule_takes_every_accepted_sample(resources: dict[str, Any], path: P
 
 def test_the_rule_takes_what_agents_send_and_nothing_else(resources: dict[str, Any]) -> None:
     pattern = rule_for(resources, "eip-arbiter.node/")["EventPattern"]
-    source = source_for("aws", "eu-central-1", "123456789012", "i-0aaaaaaaaaaaaaaa1")
+    source = build_event_source("aws", "eu-central-1", "123456789012", "i-0aaaaaaaaaaaaaaa1")
     event = {"source": source, "detail-type": DETAIL_TYPE}
     assert patterns.matches(pattern, event)
     assert not patterns.matches(pattern, event | {"detail-type": "Address Moved"})

@@ -10,7 +10,7 @@ from functools import partial
 from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
 
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 
 from eip_agent.answer.operations import Operations
 from eip_agent.calls.aws import Clock
@@ -220,7 +220,7 @@ class Agent:
 
 
 def _source(who: Identity) -> str:
-    return source_for(who.partition, who.region, who.account, who.instance_id)
+    return build_event_source(who.partition, who.region, who.account, who.instance_id)
 
 
 def _located(settings: Settings, identity: Identity) -> Settings:

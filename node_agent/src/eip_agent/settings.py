@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 from eip_contract.report import MAX_RESOURCES
 
 DEFAULT_PATH = "/etc/eip-agent/eip-agent.conf"
@@ -81,7 +81,7 @@ class Settings:
     EventBridge alone, and without a `metrics_file` and a `metrics_port` nobody gets metrics.
     """
 
-    cluster_id: str = _checked("", NAME.match, _A_NAME)
+    cluster_id: str = _checked("", NAME_PATTERN.match, _A_NAME)
     bus: str = _checked("", _BUS.match, "the name or the ARN of an event bus")
     table: str = _checked("", _TABLE.match, "the name of a DynamoDB table")
     region: str = _checked("", REGION.match, "the name of a region such as eu-central-1")
@@ -92,8 +92,8 @@ class Settings:
     endpoints: str = _checked("auto", _ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}")
     proxy: str = _checked("", _PROXY.match, "an http URL of a host and a port alone")
     function_url: str = _checked("", _URL.match, f"{_AN_URL}, nor {NO_URL}")
-    resources: tuple[str, ...] = _checked(("eip",), NAME.match, _A_NAME)
-    node_name: str = _checked("", NAME.match, _A_NAME)
+    resources: tuple[str, ...] = _checked(("eip",), NAME_PATTERN.match, _A_NAME)
+    node_name: str = _checked("", NAME_PATTERN.match, _A_NAME)
     calm_seconds: float = 10.0
     alert_seconds: float = 1.0
     claim_seconds: float = 0.25

@@ -15,7 +15,7 @@ from eip_agent.conclude.verdicts import (
     taken_away,
 )
 from eip_agent.remember.sight import NEVER, Sight, Sighting, Word
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 
 LAG = 10.0
 
@@ -118,17 +118,17 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
 @pytest.mark.parametrize(
     ("answer", "outcome", "says"),
     [
-        (Answer("split", 1, 9), "refused", "split-brain"),
-        (Answer("tag", 1, 9), "refused", "nofailover"),
-        (Answer("paused", 2, 0), "refused", "paused"),
-        (Answer("asked", 1, 9), "waiting", "some seconds to report"),
-        pytest.param(Answer("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
-        pytest.param(Answer("early", 1, 9), "waiting", "is on n2", id="without the grant"),
-        (Answer("of a later version", 1, 9), "waiting", "newer than this agent"),
+        (Reply("split", 1, 9), "refused", "split-brain"),
+        (Reply("tag", 1, 9), "refused", "nofailover"),
+        (Reply("paused", 2, 0), "refused", "paused"),
+        (Reply("asked", 1, 9), "waiting", "some seconds to report"),
+        pytest.param(Reply("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
+        pytest.param(Reply("early", 1, 9), "waiting", "is on n2", id="without the grant"),
+        (Reply("of a later version", 1, 9), "waiting", "newer than this agent"),
     ],
 )
-def test_a_start_obeys_the_answer_to_its_own_claim(answer: Answer, outcome: str, says: str) -> None:
-    s = starting(status=status(PEER, answers={ME: answer}), now=95.5)
+def test_a_start_obeys_the_answer_to_its_own_claim(answer: Reply, outcome: str, says: str) -> None:
+    s = starting(status=status(PEER, replies={ME: answer}), now=95.5)
     verdict = start_verdict(s, "eip", LAG)
     assert verdict.outcome == outcome
     assert says in verdict.reason
@@ -222,7 +222,7 @@ APART = with_view(members=("n1",), lost=frozenset({"n2"}))
 
 
 def test_a_blocked_copy_beside_the_holder_is_cleared_whatever_the_refusal() -> None:
-    refused = status(PEER, answers={ME: Answer("ec2", 1, 9)})
+    refused = status(PEER, replies={ME: Reply("ec2", 1, 9)})
     banned = starting(words={"eip": Word("stopped", 90.0, claim=(1, 9))}, status=refused)
     for role in ("failed", "stopped"):
         view = with_view(roles={"eip": role}, running_on={"eip": frozenset({"n2"})})
@@ -232,12 +232,12 @@ def test_a_blocked_copy_beside_the_holder_is_cleared_whatever_the_refusal() -> N
 
 def test_a_refused_start_is_forgotten_only_when_the_arbiter_says_so() -> None:
     banned = starting(words={"eip": Word("stopped", 90.0, claim=(1, 9))})
-    free = dataclasses.replace(banned, status=status(PEER, answers={ME: Answer("free", 1, 9)}))
+    free = dataclasses.replace(banned, status=status(PEER, replies={ME: Reply("free", 1, 9)}))
     assert may_start_again(free, "eip")
     less: list[dict[str, Any]] = [
         {"status": status(PEER)},
-        {"status": status(PEER, answers={ME: Answer("split", 1, 9)})},
-        {"status": status(PEER, answers={ME: Answer("free", 1, 8)})},
+        {"status": status(PEER, replies={ME: Reply("split", 1, 9)})},
+        {"status": status(PEER, replies={ME: Reply("free", 1, 8)})},
         {"now": 111.0},
         {"publish_trouble": "dns: x"},
         {"pacemaker": with_view(state="maintenance")},
@@ -255,7 +255,7 @@ def test_a_failure_that_pacemaker_no_longer_shows_needs_no_clean_up() -> None:
 
 
 def test_a_start_serves_without_its_address_only_by_an_answer_of_just_now() -> None:
-    early = status(ME, phase="moving", answers={ME: Answer("early", 1, 9)})
+    early = status(ME, phase="moving", replies={ME: Reply("early", 1, 9)})
     verdict = start_verdict(starting(status=early, now=96.0), "eip", LAG)
     assert (verdict.outcome, verdict.public_ip) == ("granted", "")
     assert start_verdict(starting(status=early, now=97.0), "eip", LAG).outcome == "waiting"

@@ -18,8 +18,8 @@ from eip_agent.report.contents import (
 )
 from eip_agent.report.contents import news as news_of
 from eip_agent.settings import Settings
-from eip_contract.answer import Answer
-from eip_contract.report import NodeReport, OrderProgress, Pacemaker, ResourceState, Suspect
+from eip_contract.answer import Reply
+from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
 from eip_contract.state_item import AddressStatus, ClusterStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
@@ -35,13 +35,13 @@ SETTINGS = Settings()
 def status(holder: str | None = PEER, **changes: Any) -> ClusterStatus:
     address = AddressStatus(
         resource="eip",
-        public_ip="203.0.113.7",
+        ip="203.0.113.7",
         holder=holder,
         term=3,
         phase="settled",
-        order_id=None,
-        order_target=None,
-        order_until_ms=0,
+        request_id=None,
+        request_target=None,
+        request_until_ms=0,
     )
     return ClusterStatus(
         version=1,
@@ -238,8 +238,8 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
         ({"pacemaker": with_view(state="unknown")}, (), (), 1.0),
         ({"pacemaker": with_view(state="pending")}, (), (), 1.0),
         ({"pacemaker": with_view(state="offline")}, (), (), 10.0),
-        ({"status": status(ME, answers={PEER: Answer("split")})}, (), (), 1.0),
-        ({"status": status(PEER, answers={ME: Answer("split")})}, (), (), 10.0),
+        ({"status": status(ME, replies={PEER: Reply("split")})}, (), (), 1.0),
+        ({"status": status(PEER, replies={ME: Reply("split")})}, (), (), 10.0),
         ({"status": status(ME, phase="moving")}, (), (), 1.0),
         ({"status": status(ME, phase="moving", target_stopped=True)}, (), (), 10.0),
         ({"status": status(PEER, phase="moving")}, (), (), 10.0),
@@ -263,7 +263,7 @@ def report(**changes: Any) -> NodeReport:
         observed_at_ms=1,
         next_report_within_ms=10_000,
         cause="heartbeat",
-        pacemaker=Pacemaker("online", "n1", True, "two_node", ("n1", "n2")),
+        pacemaker=PacemakerStatus("online", "n1", True, "two_node", ("n1", "n2")),
         resources={"eip": ResourceState("started", 5)},
     )
     return dataclasses.replace(base, **changes)
@@ -277,11 +277,11 @@ def report(**changes: Any) -> NodeReport:
         ({"resources": {"eip": ResourceState("stopped", 0)}}, "release"),
         ({"resources": {"eip": ResourceState("failed", 0)}}, "resource"),
         ({"suspects": (Suspect("n2", 0),)}, "membership"),
-        ({"pacemaker": Pacemaker("online", "n1", True, "two_node", ("n1",))}, "membership"),
+        ({"pacemaker": PacemakerStatus("online", "n1", True, "two_node", ("n1",))}, "membership"),
         ({"public_ips": ("203.0.113.7",)}, "health"),
         ({"failing": ("x",)}, "health"),
-        ({"order": OrderProgress("o1", "seen")}, "operator"),
-        ({"order": OrderProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
+        ({"order": RequestProgress("o1", "seen")}, "operator"),
+        ({"order": RequestProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
     ],
 )
 def test_a_report_says_the_weightiest_reason(changes: dict[str, Any], expected: str) -> None:

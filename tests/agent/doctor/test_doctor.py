@@ -15,7 +15,7 @@ from agent.doctor.doctor_samples import SAMPLES
 from agent.fakes import PEER, FakeNode
 from eip_agent.doctor.command import page
 from eip_agent.doctor.finding import exit_status, failure, note, ok, warning
-from eip_arbiter.looks import Episode, Seen
+from eip_arbiter.looks import AlertState, CheckResult
 from eip_arbiter.problem import Problem
 from needs import needed
 
@@ -112,11 +112,13 @@ def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) ->
     command = "eip-arbiter failover web --force"
     down = Problem("web", "eip", "down", "down", "DOWN: web.", "n2 is\x1b[2J off.", command=command)
     episodes = {
-        "now": Episode(down),
-        "over": Episode(Problem("web", "", "paused", "note", "It is paused."), gone_ms=1),
-        "follows": Episode(Problem("web", PEER, "node", "at risk", "n2 is off.", cause=down.key)),
+        "now": AlertState(down),
+        "over": AlertState(Problem("web", "", "paused", "note", "It is paused."), cleared_at_ms=1),
+        "follows": AlertState(
+            Problem("web", PEER, "node", "at risk", "n2 is off.", cause=down.key)
+        ),
     }
-    node.region.found = json.dumps(asdict(Seen(episodes=episodes)))
+    node.region.found = json.dumps(asdict(CheckResult(alerts=episodes)))
     first, second, third, *_ = (
         " ".join(line.split()) for line in examined(node).stdout.split("\n")
     )

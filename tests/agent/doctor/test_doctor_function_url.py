@@ -19,7 +19,7 @@ from eip_contract.report import ReportRejected
 
 def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring]:
     """Make the fake function URL return the arbiter's real response for a rejected report."""
-    response = url_answer.of_refusal(ReportRejected(reason, message))
+    response = url_answer.build_error_response(ReportRejected(reason, message))
     node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
     settings = Settings(region="eu-central-1", function_url=node.url)
     return settings, Keyring(MetadataService(node.url), KEYS)

@@ -15,7 +15,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Sight, Word
 from eip_agent.settings import Settings
-from eip_contract.answer import FREE, Answer
+from eip_contract.answer import UNBLOCKED, Reply
 
 
 class Pacemaker:
@@ -37,7 +37,7 @@ def quiet(_sentence: str, **_fields: object) -> None:
 def at(now: float, **changes: Any) -> Sight:
     refused = with_view(failed_here=frozenset({"eip"}))
     base = sight(
-        status=status(PEER, answers={ME: Answer(FREE, 1, 9)}),
+        status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
         status_at=now,
         words={"eip": Word("stopped", 0.0)},
     )

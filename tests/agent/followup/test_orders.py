@@ -40,7 +40,9 @@ THERE = with_view(quorate=True, tops={"eip": "web"}, running_on={"eip": frozense
 
 
 def ordered(now: float = 0.0, *, force: bool = False, **changes: Any) -> Sight:
-    order = status(PEER, order_id="o1", order_target=ME, order_until_ms=5_000, order_force=force)
+    order = status(
+        PEER, request_id="o1", request_target=ME, request_until_ms=5_000, request_force=force
+    )
     times = dict.fromkeys(("now", "status_at", "pacemaker_at", "chances_at"), now)
     base = sight(status=order, pacemaker=THERE, chances={"eip": Chance(True)}, **times)
     return dataclasses.replace(base, **changes)
@@ -157,13 +159,13 @@ def test_force_lifts_once_and_overrules_only_the_schedulers_doubt() -> None:
 
 @pytest.mark.parametrize(("target", "until_ms"), [(PEER, 5_000), (ME, 999)])
 def test_an_order_for_another_node_or_of_the_past_moves_nothing(target: str, until_ms: int) -> None:
-    order = status(PEER, order_id="o1", order_target=target, order_until_ms=until_ms)
+    order = status(PEER, request_id="o1", request_target=target, request_until_ms=until_ms)
     assert followed(ordered(status=order))[0] == []
 
 
 def test_of_two_orders_each_is_followed_and_the_one_that_failed_is_reported() -> None:
     eip = ordered().orders["eip"]
-    vip = dataclasses.replace(eip, resource="vip", order_id="o2")
+    vip = dataclasses.replace(eip, resource="vip", request_id="o2")
     both = dataclasses.replace(status(), addresses={"eip": eip, "vip": vip})
     yes = dict.fromkeys(both.addresses, Chance(True))
     then = ordered(1, status=both, chances={**yes, "vip": BANNED["eip"]})

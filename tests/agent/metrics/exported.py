@@ -18,13 +18,13 @@ from eip_contract.state_item import AddressStatus, ClusterStatus
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 ADDRESS = AddressStatus(
     resource="eip",
-    public_ip="203.0.113.7",
+    ip="203.0.113.7",
     holder=ME,
     term=3,
     phase="settled",
-    order_id=None,
-    order_target=None,
-    order_until_ms=0,
+    request_id=None,
+    request_target=None,
+    request_until_ms=0,
 )
 STATUS = ClusterStatus(
     version=1, addresses={"eip": ADDRESS}, node_names={ME: "n1", PEER: "n2"}, last_reports={}

@@ -49,7 +49,9 @@ def test_a_new_order_is_looked_at_at_once() -> None:
     state = State(board, Settings(cluster_id="web"), quiet)
     state.take(status(ME), 1.0)
     assert not board.order_wake.is_set()
-    ordered = dataclasses.replace(status(ME).addresses["eip"], order_id="order-1", order_target=ME)
+    ordered = dataclasses.replace(
+        status(ME).addresses["eip"], request_id="order-1", request_target=ME
+    )
     for began in (2.0, 3.0):
         state.take(dataclasses.replace(status(ME), addresses={"eip": ordered}), began)
         assert board.order_wake.is_set() == (began == 2.0)

@@ -179,5 +179,5 @@ def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> 
     reader.board.cadence_seconds = Settings().calm_seconds
     reader.status = status(PEER)
     assert reader.watchers.read_status() == Settings().status_seconds
-    reader.status = status(PEER, order_id="ops-1", order_target="i-1")
+    reader.status = status(PEER, request_id="ops-1", request_target="i-1")
     assert reader.watchers.read_status() == Settings().alert_seconds

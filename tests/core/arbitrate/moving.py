@@ -22,7 +22,7 @@ def moved_once_to(cluster: Cluster, node: str, since: float) -> bool:
 
 
 def after_the_deadline(local: Local) -> None:
-    local.wait(local.arbiter.policy.move_ms / 1000)
+    local.wait(local.arbiter.policy.move_timeout_ms / 1000)
 
 
 class StallsAfterTheGrant:

@@ -48,7 +48,7 @@ def told(bus: list[Event], cluster: Cluster, kind: str = "") -> list[Event]:
 @pytest.fixture
 def talking(aws: EmbeddedAws, local: Local) -> Local:
     """The arbiter in this process, with a bus."""
-    local.arbiter = replace(local.arbiter, announcer=local.announcer(aws))
+    local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
     return local
 
 
@@ -126,7 +126,7 @@ class TestWhenTheBusIsAway:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
-        local.arbiter = replace(local.arbiter, announcer=local.announcer(aws))
+        local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
         monkeypatch.setattr("eip_arbiter.aws.announcer.SOURCE", "aws.ec2")
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))

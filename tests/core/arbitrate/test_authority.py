@@ -14,7 +14,7 @@ from core.watch.watched import Watched
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
-from eip_contract.answer import FOREIGN, FREE
+from eip_contract.answer import IN_USE_ELSEWHERE, UNBLOCKED
 from eip_contract.report import ReportRejected, ResourceState
 
 
@@ -30,7 +30,7 @@ def asks(cluster: Cluster, state: str = "starting", seconds: int = 0) -> str | N
     """After so long, n2 reports a start that waits or has failed; gives the answer's reason."""
     resources = {"eip": ResourceState(state, 1000 * seconds, claim=1)}
     cluster.local.hear(replace(cluster.claims("n2", lost=()), resources=resources), seconds + 0.1)
-    answer = cluster.address.answers.get(cluster.instance("n2"))
+    answer = cluster.address.replies.get(cluster.instance("n2"))
     return answer.reason if answer else None
 
 
@@ -46,7 +46,7 @@ class TestAnAddressThatIsFoundOnANode:
         asks(cluster, seconds=11)
         local.hear(cluster.runs("n1", for_ms=0))
         assert (cluster.holder, len(cluster.moves())) == ("n1", 1)
-        assert not cluster.address.found_at_ms
+        assert not cluster.address.discovered_at_ms
 
     def test_moves_at_once_if_that_node_stands_by(self, cluster: Cluster, local: Local) -> None:
         local.hear(cluster.stands_by("n1"))
@@ -77,7 +77,7 @@ class TestWhoMayOnlyTag:
     def refused(self, cluster: Cluster, local: Local) -> Cluster:
         cluster.world.associate("n1")
         tag(local, cluster.instance("n1"), TAG_CLUSTER, "theirs")
-        assert [asks(cluster), asks(cluster, seconds=12)] == [None, FOREIGN]
+        assert [asks(cluster), asks(cluster, seconds=12)] == [None, IN_USE_ELSEWHERE]
         return cluster
 
     @pytest.fixture
@@ -91,15 +91,15 @@ class TestWhoMayOnlyTag:
         local.ec2.meta.events.unregister("after-call.ec2.DescribeInstances", describe)
 
     def test_is_refused_for_good(self, refused: Cluster, inspection: Inspection) -> None:
-        assert asks(refused, "failed", 3_600) == FOREIGN
-        assert asks(refused, seconds=12) == FOREIGN
+        assert asks(refused, "failed", 3_600) == IN_USE_ELSEWHERE
+        assert asks(refused, seconds=12) == IN_USE_ELSEWHERE
         assert refused.world.holder() == "n1"
         assert "outside this cluster" in inspection.doctor({"cluster": refused.id})["sentence"]
 
     @pytest.mark.usefixtures("_own_profiles")
     def test_gains_nothing_by_tagging_the_server_too(self, cluster: Cluster) -> None:
         cluster.world.associate("n1")
-        assert [asks(cluster), asks(cluster, seconds=60)] == [None, FOREIGN]
+        assert [asks(cluster), asks(cluster, seconds=60)] == [None, IN_USE_ELSEWHERE]
         assert cluster.world.holder() == "n1"
 
     def test_gains_nothing_by_an_exchange(self, watched: Watched, new_cluster: NewCluster) -> None:
@@ -115,7 +115,7 @@ class TestWhoMayOnlyTag:
     def test_gets_it_once_it_is_free(self, refused: Cluster, local: Local) -> None:
         local.ec2.disassociate_address(AssociationId=refused.address.association_id)
         Watched(local, refused).look()
-        assert asks(refused, "failed") == FREE
+        assert asks(refused, "failed") == UNBLOCKED
         asks(refused)
         assert refused.world.holder() == "n2"
 
@@ -124,9 +124,9 @@ class TestWhoMayOnlyTag:
         with pytest.raises(RefusedError, match="outside this cluster; `force`"):
             local.order(refused)
         local.order(refused, force=True)
-        assert asks(refused, "failed") == FREE
+        assert asks(refused, "failed") == UNBLOCKED
         asks(refused)
-        assert (refused.world.holder(), refused.address.foreign) == ("n2", False)
+        assert (refused.world.holder(), refused.address.is_foreign) == ("n2", False)
 
 
 class TestTwoStacks:

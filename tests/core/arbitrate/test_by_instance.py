@@ -10,9 +10,9 @@ import pytest
 from botocore.exceptions import ClientError
 from core.harness import Cluster
 from eip_arbiter.aws import ec2_address
-from eip_arbiter.aws.ec2_address import Ec2Addresses
+from eip_arbiter.aws.ec2_address import ElasticIpProvider
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
-from eip_arbiter.ports import NOT_ALLOWED, MoveFailedError
+from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.fidelity import INSTANT, Times
@@ -37,10 +37,10 @@ def rehearsed_and_moved(cluster: Cluster) -> tuple[bool, bool]:
     """Whether the deployed functions say that n2 could have the address, and whether it gets it."""
     says = cluster.operate("doctor")["sentence"]
     n2 = cluster.world.nodes["n2"]
-    assert says.endswith(f"{n2.instance_id} {n2.interface_id}") == (NOT_ALLOWED in says)
+    assert says.endswith(f"{n2.instance_id} {n2.interface_id}") == (UNAUTHORIZED in says)
     cluster.say(cluster.stands_by("n1"))
     cluster.say(cluster.keeps_claiming("n2", lost=()))
-    return NOT_ALLOWED not in says, cluster.world.holder() == "n2"
+    return UNAUTHORIZED not in says, cluster.world.holder() == "n2"
 
 
 @pytest.mark.parametrize("checks_both", [False, True], ids=["what is named", "both"])
@@ -66,9 +66,9 @@ def test_a_node_with_several_interfaces_needs_the_tag_on_its_interface(
     ec2.attach_network_interface(NetworkInterfaceId=second, InstanceId=n2, DeviceIndex=1)
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n2", incarnation=int(time.time())))
-    assert cluster.snapshot.nodes[n2].several_interfaces
+    assert cluster.snapshot.nodes[n2].has_multiple_interfaces
     untag(cluster, *(() if is_tagged else ("interface",)))
-    assert (NOT_ALLOWED not in cluster.operate("doctor")["sentence"]) == is_tagged
+    assert (UNAUTHORIZED not in cluster.operate("doctor")["sentence"]) == is_tagged
 
 
 def test_an_address_of_another_stack_is_refused_by_either_name(cluster: Cluster) -> None:
@@ -100,33 +100,35 @@ class FakeEc2:
 
 
 def tries(ec2: FakeEc2, times: int) -> list[str]:
-    addresses, outcomes = Ec2Addresses(cast("Any", ec2)), []
+    addresses, outcomes = ElasticIpProvider(cast("Any", ec2)), []
     for _ in range(times):
         try:
             outcomes.append(addresses.associate("eipalloc-1", "eni-1", "10.0.0.1", "i-1"))
-        except MoveFailedError as error:
+        except Ec2Error as error:
             outcomes.append(error.code if error.is_denial else "again")
     return outcomes
 
 
 def test_a_name_that_was_refused_is_not_asked_first_again() -> None:
-    ec2 = FakeEc2(InstanceId=NOT_ALLOWED)
+    ec2 = FakeEc2(InstanceId=UNAUTHORIZED)
     assert tries(ec2, 2) == ["eipassoc-1"] * 2
     assert ec2.asked == ["i-1", "eni-1", "eni-1"]
 
 
 def test_a_missing_tag_does_not_hide_the_other_reason() -> None:
-    ec2 = FakeEc2(InstanceId="Gateway.NotAttached", NetworkInterfaceId=NOT_ALLOWED)
+    ec2 = FakeEc2(InstanceId="Gateway.NotAttached", NetworkInterfaceId=UNAUTHORIZED)
     assert tries(ec2, 2) == ["Gateway.NotAttached"] * 2
-    rehearsed = Ec2Addresses(cast("Any", ec2)).dry_run("eipalloc-1", "eni-1", "10.0.0.1", "i-1")
+    rehearsed = ElasticIpProvider(cast("Any", ec2)).dry_run(
+        "eipalloc-1", "eni-1", "10.0.0.1", "i-1"
+    )
     assert rehearsed == "Gateway.NotAttached"
 
 
 def test_a_slow_refusal_leaves_the_other_name_to_the_next_try(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(ec2_address, "EC2_AGAIN_SECONDS", -1)
-    assert tries(FakeEc2(InstanceId=NOT_ALLOWED), 2) == ["again", "eipassoc-1"]
-    neither = FakeEc2(InstanceId=NOT_ALLOWED, NetworkInterfaceId=NOT_ALLOWED)
-    assert tries(neither, 3) == ["again", NOT_ALLOWED, NOT_ALLOWED]
+    monkeypatch.setattr(ec2_address, "EC2_RETRY_WINDOW_SECONDS", -1)
+    assert tries(FakeEc2(InstanceId=UNAUTHORIZED), 2) == ["again", "eipassoc-1"]
+    neither = FakeEc2(InstanceId=UNAUTHORIZED, NetworkInterfaceId=UNAUTHORIZED)
+    assert tries(neither, 3) == ["again", UNAUTHORIZED, UNAUTHORIZED]
     assert neither.asked == ["i-1", "eni-1", "i-1"]

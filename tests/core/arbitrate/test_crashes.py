@@ -114,7 +114,7 @@ def pacemaker_follows_the_order(cluster: Cluster) -> Iterator[Timed]:
     """Both nodes go on; where the order was accepted, Pacemaker moves the resource at last."""
     yield 9, cluster.runs("n1")
     yield 3, cluster.stands_by("n2")
-    if cluster.address.order:
+    if cluster.address.request:
         yield 1, cluster.stands_by("n1")
         yield 0.1, cluster.claims("n2", lost=())
         yield 0.1, cluster.runs("n2")
@@ -194,7 +194,7 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     else:  # There is nothing left to crash: this is what happens without a crash.
         step()
         assert tuple(local.calls.made) == scenario.calls
-        assert cluster.holder == scenario.holder or cluster.address.order
+        assert cluster.holder == scenario.holder or cluster.address.request
     for seconds, report in scenario.then(cluster):
         local.hear(report, after_seconds=seconds)
 
@@ -202,6 +202,10 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     address = cluster.address
     assert cluster.holder == (scenario.holder if done else "n1")
     assert cluster.world.holder() == cluster.holder
-    assert (address.phase, address.order, address.rival) == (Phase.SETTLED, None, None)
+    assert (address.phase, address.request, address.split_brain_claimant) == (
+        Phase.SETTLED,
+        None,
+        None,
+    )
     assert len([m for m in cluster.moves(since) if m.from_interface != m.to_interface]) <= 1
     assert cluster.granted_terms() == list(range(1, address.term + 1))

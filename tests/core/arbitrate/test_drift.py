@@ -29,7 +29,7 @@ class TestR080Drift:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        late = local.arbiter.policy.drift_ms / 1000 - 1
+        late = local.arbiter.policy.drift_grace_ms / 1000 - 1
         local.hear(cluster.runs("n1", public_ips=()), after_seconds=late)
         assert local.calls.made == ["UpdateItem"]
         assert cluster.address.term == 1

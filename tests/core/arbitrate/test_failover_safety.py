@@ -211,7 +211,7 @@ def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
         local.now_ms = last_report_at_ms + at_ms
         local.hear(replace(report, suspects=(Suspect("n1", at_ms),)), after_seconds=0)
         votes = read_status(cluster.item()).votes
-        voters = {instance for instance, vote in votes.items() if vote.word != REFUSED}
+        voters = {instance for instance, vote in votes.items() if vote.state != REFUSED}
         return [node for node in ("n1", "n2") if cluster.instance(node) in voters]
 
     local.hear(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))

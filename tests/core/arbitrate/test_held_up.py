@@ -19,15 +19,17 @@ def test_an_invocation_that_was_held_up_does_not_call_ec2_too_late_to_finish(
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    stalls = StallsAfterTheGrant(local, (policy.move_ms - policy.ec2_call_ms) / 1000 + 0.001)
+    stalls = StallsAfterTheGrant(
+        local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000 + 0.001
+    )
     # The per-minute check has time to spare, so only the move's deadline limits its call.
-    arbiter = local.arbiter.within(local.timeouts_ms["Watch"])
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
     replace(arbiter, store=stalls).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert local.told.of("count") == ["MoveFailed"]
     assert "DeadlineTooNear" in str(local.told)
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-    soon_ms = local.now_ms + policy.retry_ms
+    soon_ms = local.now_ms + policy.retry_delay_ms
     assert cluster.address.deadline_ms == soon_ms, "no call is under way that could land"
 
 
@@ -35,9 +37,9 @@ def test_an_invocation_that_was_held_up_a_little_moves(cluster: Cluster, local: 
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    stalls = StallsAfterTheGrant(local, (policy.move_ms - policy.ec2_call_ms) / 1000)
+    stalls = StallsAfterTheGrant(local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000)
     # The per-minute check has time to spare, so only the move's deadline limits its call.
-    arbiter = local.arbiter.within(local.timeouts_ms["Watch"])
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
     replace(arbiter, store=stalls).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2"
 

@@ -138,7 +138,7 @@ def test_an_older_word_of_ec2_does_not_replace_a_newer_one(cluster: Cluster, loc
     late = store.record_instance_state(instance, "shutting-down", local.now_ms - 1)
     assert late is not None
     for snapshot in (late, cluster.snapshot):
-        evidence = snapshot.nodes[instance].ec2
+        evidence = snapshot.nodes[instance].ec2_event
         assert evidence is not None
         assert evidence.state == "terminated"
 

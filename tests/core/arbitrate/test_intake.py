@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import builders
 import pytest
-from eip_arbiter.arbitrate.intake import PER_SECOND, TELL_MS, Intake
+from eip_arbiter.arbitrate.intake import PER_SECOND, TELL_MS, ReportLimiter
 
 
 class Door:
@@ -14,14 +14,14 @@ class Door:
 
     def __init__(self) -> None:
         self.now_ms, self.told = builders.NOW, list[tuple[str, str]]()
-        self.intake = Intake(clock=lambda: self.now_ms, tell=self._tell)
+        self.intake = ReportLimiter(clock=lambda: self.now_ms, tell=self._tell)
         self.sent = 0
 
     def _tell(self, reason: str, sentence: str) -> None:
         self.told.append((reason, sentence))
 
     def drops(self, seq: int, node: int = 1) -> bool:
-        return self.intake.drops(replace(builders.node_report(node), seq=seq))
+        return self.intake.should_drop(replace(builders.node_report(node), seq=seq))
 
     def hears(self, seconds: int, per_second: float, share: float = 1.0) -> int:
         """How many get in of those that come here: a share of what the node sends."""
@@ -74,7 +74,7 @@ def test_a_flood_that_does_not_count_on_is_one_as_well(door: Door, starts: int) 
     for number in range(2 * 600):
         door.now_ms += 500
         incarnation = report.incarnation + starts * number
-        got_in += not door.intake.drops(replace(report, incarnation=incarnation))
+        got_in += not door.intake.should_drop(replace(report, incarnation=incarnation))
     assert got_in < 2 * 600 * 0.95
 
 
@@ -85,15 +85,15 @@ def test_a_clock_that_steps_back_mutes_nobody(door: Door) -> None:
 
 
 def test_malformed_events_are_told_by_themselves_while_they_are_few(door: Door) -> None:
-    assert all(door.intake.is_told("a") for _ in range(300))
-    assert not door.intake.is_told("a")
-    assert door.intake.is_told("b")
+    assert all(door.intake.should_log_rejection("a") for _ in range(300))
+    assert not door.intake.should_log_rejection("a")
+    assert door.intake.should_log_rejection("b")
     assert "1 rejected events of a dropped" in door.told[0][1]
 
 
 def test_delayed_reports_do_not_make_current_reports_count_as_a_flood() -> None:
     """After an outage, EventBridge delivers old reports between the current ones."""
-    limiter = Intake(clock=lambda: builders.NOW, tell=lambda _reason, _message: None)
+    limiter = ReportLimiter(clock=lambda: builders.NOW, tell=lambda _reason, _message: None)
     for number in range(10):
-        assert not limiter.drops(builders.node_report(1, seq=1_000 + number))
-        limiter.drops(builders.node_report(1, seq=1 + number))
+        assert not limiter.should_drop(builders.node_report(1, seq=1_000 + number))
+        limiter.should_drop(builders.node_report(1, seq=1 + number))

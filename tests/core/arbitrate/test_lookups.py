@@ -12,8 +12,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import metrics
-from eip_arbiter.arbitrate.lookups import MOST_INSTANCES, Lookups
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.arbitrate.lookups import MOST_INSTANCES, DescribeBackoff
+from eip_arbiter.ports import Ec2Error
 from eip_contract.report import NodeReport, ReportRejected
 
 from lab.embedded.cloud import EmbeddedAws
@@ -33,7 +33,7 @@ def flood(local: Local, say: Callable[[int], NodeReport]) -> None:
     for number in range(FLOOD):
         try:
             local.hear(say(number), after_seconds=0.2)
-        except (ReportRejected, MoveFailedError):
+        except (ReportRejected, Ec2Error):
             continue
 
 
@@ -74,7 +74,7 @@ def test_a_flood_while_ec2_does_not_answer_costs_no_more_either(
 
 
 def test_the_pause_doubles_to_five_minutes() -> None:
-    lookups, report, asked = Lookups(), builders.node_report(1), []
+    lookups, report, asked = DescribeBackoff(), builders.node_report(1), []
     for second in range(1_300):
         if lookups.may_refresh(report, 1_000 * second):
             lookups.refresh(report, 1_000 * second)
@@ -98,7 +98,7 @@ def test_a_node_that_corrects_its_cluster_is_looked_up_after_the_shortest_pause(
 
 
 def test_the_memory_of_lookups_is_bounded_and_drops_the_oldest() -> None:
-    lookups = Lookups()
+    lookups = DescribeBackoff()
 
     def report(number: int) -> NodeReport:
         return replace(builders.node_report(1), instance_id=builders.instance_id(number))
@@ -142,7 +142,7 @@ class TestAnIncarnation:
         local.settle_on_n1(cluster)
         incarnation = local.now_ms // 1000 + 299
         local.hear(cluster.runs("n1", incarnation=incarnation))
-        assert cluster.snapshot.nodes[cluster.instance("n1")].registered_for == incarnation
+        assert cluster.snapshot.nodes[cluster.instance("n1")].registered_incarnation == incarnation
 
     def test_that_is_rejected_is_counted_by_its_reason(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()

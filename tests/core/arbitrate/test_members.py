@@ -10,7 +10,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_contract.answer import STRANGER
+from eip_contract.answer import UNVERIFIED
 from eip_contract.report import ResourceState
 
 
@@ -45,7 +45,7 @@ def test_a_stranger_is_refused_and_the_standby_served(
         terminate(cluster, local, "n1")
     n3_claims(cluster, local, 14)
     assert cluster.address.term == 1
-    assert cluster.address.answers[cluster.instance("n3")].reason == STRANGER
+    assert cluster.address.replies[cluster.instance("n3")].reason == UNVERIFIED
     for second in range(5):
         local.hear(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n2"
@@ -81,7 +81,7 @@ def test_a_replacement_that_met_only_the_standby_is_a_member(
 ) -> None:
     local.hear(cluster.stands_by("n3", corosync_cluster="web"))
     local.hear(cluster.stands_by("n2", peers=(cluster.instance("n3"),)))
-    assert not cluster.snapshot.membership.strangers
+    assert not cluster.snapshot.membership.unverified
     n3_claims(cluster, local, 5)
     assert cluster.world.holder() == "n3"
 
@@ -100,8 +100,8 @@ def test_a_new_node_has_ec2_asked_about_members_that_went_without_an_event(
     cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inventory, n3 = local.arbiter.inventory, cluster.instance("n3")
-    left = {n3: inventory.node(n3)}
-    monkeypatch.setattr(type(inventory), "node", lambda _, instance: left.get(instance))
+    left = {n3: inventory.describe_node(n3)}
+    monkeypatch.setattr(type(inventory), "describe_node", lambda _, instance: left.get(instance))
     local.wait(60)
     n3_claims(cluster, local, 5)
     assert cluster.world.holder() == "n3"
@@ -113,7 +113,7 @@ def test_members_that_lose_their_tags_do_not_open_the_cluster(
     both = [cluster.instance("n1"), cluster.instance("n2")]
     ec2 = cluster.aws.client("ec2", "lab")
     ec2.delete_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster"}])
-    local.arbiter.registry.agree_nodes(cluster.snapshot, {})
+    local.arbiter.discovery.sync_nodes(cluster.snapshot, {})
     n3_claims(cluster, local, 14)
     assert cluster.world.holder() == "n1"
 
@@ -168,7 +168,7 @@ def test_a_node_that_has_yet_to_learn_whom_it_has_joined_is_not_told_as_a_strang
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n3", corosync_cluster="web"))
-    assert not cluster.snapshot.membership.strangers
+    assert not cluster.snapshot.membership.unverified
 
 
 def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) -> None:

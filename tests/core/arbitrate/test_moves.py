@@ -12,7 +12,7 @@ from core.arbitrate.moving import ASSOCIATE, after_the_deadline, changes_of_plac
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, messages, metrics, rules
-from eip_arbiter.decision.snapshot import Phase, Snapshot
+from eip_arbiter.decision.snapshot import ClusterState, Phase
 from eip_arbiter.ports import Store
 from eip_contract.report import ResourceState
 
@@ -79,7 +79,7 @@ def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    local.arbiter.within(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
+    local.arbiter.for_invocation(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert "the function's time left does not cover the call" in str(local.told)
     assert cluster.world.holder() == "n1"
@@ -94,7 +94,7 @@ def test_a_call_that_was_cut_off_may_be_under_way_whatever_the_next_one_says(
     at_ec2("throttle", times=1)
     local.hear(claim)
     left_ms = cluster.address.deadline_ms - local.now_ms
-    assert left_ms == local.arbiter.policy.move_ms
+    assert left_ms == local.arbiter.policy.move_timeout_ms
 
 
 def test_ec2_refuses_for_long_and_a_report_two_seconds_later_resumes_the_same_grant(
@@ -156,7 +156,7 @@ def test_a_move_whose_reply_was_lost_is_called_once_more_and_the_address_has_mov
     since, lost = aws.journal.now(), at_ec2("lost_reply")
     local.hear(claim)
     assert lost.hits == 2, "the client itself sends a call without an answer once more"
-    assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_ms
+    assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
     lost.clear()
     after_the_deadline(local)
@@ -198,7 +198,7 @@ class OthersDecide:
     def __init__(self, store: Store) -> None:
         self._store, self.overtaken = store, False
 
-    def commit(self, snapshot: Snapshot, address: Any, *rest: Any, **more: Any) -> Any:
+    def commit(self, snapshot: ClusterState, address: Any, *rest: Any, **more: Any) -> Any:
         if address.phase is Phase.MOVING and "told" in more and not self.overtaken:
             self.overtaken = True
             self._store.pause(snapshot, 0)
@@ -218,4 +218,4 @@ def test_a_refused_move_is_soon_resumed_though_something_else_was_decided_meanwh
     replace(local.arbiter, store=store).on_report(claim, local.now_ms)
     assert store.overtaken
     left_ms = cluster.address.deadline_ms - local.now_ms
-    assert 0 < left_ms <= local.arbiter.policy.retry_ms
+    assert 0 < left_ms <= local.arbiter.policy.retry_delay_ms

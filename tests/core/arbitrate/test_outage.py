@@ -6,7 +6,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import dead_letters, refused, rules
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from lab.embedded.cloud import EmbeddedAws
@@ -45,7 +45,7 @@ def test_a_node_that_could_not_be_looked_up_is_registered_by_a_report_after_the_
     throttled = aws.faults.set(
         "throttle", principal="local", operation="DescribeInstances", times=client_attempts
     )
-    with pytest.raises(MoveFailedError, match="RequestLimitExceeded"):
+    with pytest.raises(Ec2Error, match="RequestLimitExceeded"):
         local.hear(cluster.claims("n1", lost=()))
     assert throttled.hits == client_attempts
     with pytest.raises(ReportRejected, match="it is asked again within 5 s"):
@@ -71,4 +71,4 @@ def test_an_operator_is_told_that_the_table_is_away(aws: EmbeddedAws, cluster: C
     assert "nothing was done, the state cannot be read" in reason
     assert "ThrottlingException" in reason
     fault.clear()
-    assert (cluster.world.holder(), cluster.address.order) == ("n1", None)
+    assert (cluster.world.holder(), cluster.address.request) == ("n1", None)

@@ -12,7 +12,7 @@ from core.harness import Cluster
 from core.local import Local, Told
 from core.observed import rules
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.snapshot import Phase, Snapshot
+from eip_arbiter.decision.snapshot import ClusterState, Phase
 from eip_arbiter.operate.operations import operate
 from eip_arbiter.ports import Committed
 
@@ -62,10 +62,10 @@ def assert_one_grant(cluster: Cluster, told: list[Told], since: float) -> None:
     assert cluster.world.holder() == cluster.holder
 
 
-def recorded(local: Local, report: Any) -> Snapshot:
+def recorded(local: Local, report: Any) -> ClusterState:
     outcome = local.arbiter.store.record_report(report, local.now_ms)
     assert isinstance(outcome, Committed)
-    return outcome.snapshot
+    return outcome.state
 
 
 @pytest.mark.parametrize("arbiters", [2, 10])
@@ -75,7 +75,7 @@ def test_arbiters_with_the_same_claim_make_one_grant(
     local.settle_on_n1(cluster)
     snapshot = recorded(local, local.n1_dies(cluster))
     since = aws.journal.now()
-    works = [lambda arbiter: arbiter.on_snapshot(snapshot)] * arbiters
+    works = [lambda arbiter: arbiter.reconcile(snapshot)] * arbiters
     told = all_at_once(local, "commit", works)
     assert_one_grant(cluster, told, since)
 
@@ -89,7 +89,7 @@ def test_different_claimants_get_one_grant_between_them(
     nodes = [f"n{number}" for number in range(2, 2 + claimants)]
     for node in nodes:
         local.hear(cluster.claims(node), after_seconds=0.01)
-    local.wait(local.arbiter.policy.answer_ms / 1000)
+    local.wait(local.arbiter.policy.challenge_timeout_ms / 1000)
     since = aws.journal.now()
 
     def claim(node: str) -> Callable[[Arbiter], object]:
@@ -107,10 +107,10 @@ def test_an_unfinished_move_is_resumed_by_one_of_them(
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     local.crashes(after=2, what=lambda: local.hear(claim))
-    local.wait(local.arbiter.policy.move_ms / 1000)
+    local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     snapshot = recorded(local, cluster.claims("n2"))
     since = aws.journal.now()
-    told = all_at_once(local, "commit", [lambda arbiter: arbiter.on_snapshot(snapshot)] * 10)
+    told = all_at_once(local, "commit", [lambda arbiter: arbiter.reconcile(snapshot)] * 10)
     assert sorted(mine.of("count") for mine in told) == [*[[]] * 9, ["Moves", "MoveTime"]]
     assert sum(LOST in str(mine) for mine in told) == 9
     calls = [call.operation for call in aws.journal.calls(since=since, service="ec2")]
@@ -141,7 +141,7 @@ def test_an_answer_that_is_newer_than_the_snapshot_makes_the_grant_lose(
     silent = recorded(local, local.n1_dies(cluster))
     recorded(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
-    local.arbiter.on_snapshot(silent)
+    local.arbiter.reconcile(silent)
     assert local.told.of("kept") == ["R070"]
     assert LOST in str(local.told)
     assert cluster.moves(since) == []
@@ -155,7 +155,7 @@ def test_a_newer_word_of_the_claimant_makes_the_grant_lose(
     claiming = recorded(local, local.n1_dies(cluster))
     recorded(local, cluster.stands_by("n2"))
     since = aws.journal.now()
-    local.arbiter.on_snapshot(claiming)
+    local.arbiter.reconcile(claiming)
     assert LOST in str(local.told)
     assert cluster.moves(since) == []
 
@@ -214,7 +214,7 @@ class TestAnOrderBetweenGrantAndSettlement:
         claim = local.n1_dies(cluster)
 
         def ordered() -> None:
-            local.wait(local.arbiter.policy.move_ms / 1000 if target != "n2" else 0)
+            local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
             answers.append(local.operate(order))
 
         meanwhile = Meanwhile(local, ordered)
@@ -229,10 +229,10 @@ class TestAnOrderBetweenGrantAndSettlement:
         assert self.moved_while(local, cluster, "failover", "n2")["outcome"] == "accepted"
         address = cluster.address
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
-        assert address.order is not None
-        assert address.order.target == cluster.instance("n2")
+        assert address.request is not None
+        assert address.request.target == cluster.instance("n2")
         local.hear(cluster.runs("n2"))
-        assert cluster.address.order is None
+        assert cluster.address.request is None
 
     def test_for_another_node_wins_and_the_old_settlement_does_not_undo_it(
         self, cluster: Cluster, local: Local
@@ -270,7 +270,7 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
 
 def long_running(local: Local) -> Arbiter:
     """Return an arbiter that, like that of the per-minute check, can outlast a move's deadline."""
-    return local.arbiter.within(local.timeouts_ms["Watch"])
+    return local.arbiter.for_invocation(local.timeouts_ms["Watch"])
 
 
 class TestACallThatEndsAfterANewerGrantIsSettled:
@@ -281,7 +281,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
         claim = local.n1_dies(cluster)
 
         def meanwhile() -> None:
-            local.wait(local.arbiter.policy.move_ms / 1000)
+            local.wait(local.arbiter.policy.move_timeout_ms / 1000)
             assert local.operate(order)["outcome"] == "moved"
             then()
 
@@ -303,7 +303,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
         line = cluster.history("note")[-1]["sentence"]["S"]
         assert line.endswith("but a call of term 2 ended late and took it away; it is put back")
         assert cluster.granted_terms() == [1, 2, 3]
-        assert cluster.snapshot.waiting == ()
+        assert cluster.snapshot.outbox == ()
 
     def test_is_left_to_the_holders_report_if_ec2_does_not_tell_where_it_is(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
@@ -345,7 +345,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
         )
 
         def overtakes() -> None:
-            local.wait(local.arbiter.policy.move_ms / 1000 + 0.1)
+            local.wait(local.arbiter.policy.move_timeout_ms / 1000 + 0.1)
             ordering.start()
             assert called.wait(30)
             local.wait(0.5)

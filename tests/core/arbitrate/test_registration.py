@@ -10,9 +10,15 @@ import builders
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.registering import departed
+from eip_arbiter.arbitrate.registering import list_removable_nodes
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.snapshot import Address, Ec2Evidence, Order, Phase, Snapshot
+from eip_arbiter.decision.snapshot import (
+    Address,
+    ClusterState,
+    FailoverRequest,
+    InstanceStateEvent,
+    Phase,
+)
 from eip_arbiter.operate.requests import RefusedError
 from eip_arbiter.ports import Committed
 from eip_contract.report import ReportRejected
@@ -41,7 +47,7 @@ def test_an_agent_that_starts_anew_has_its_node_looked_up_again(
     assert not cluster.snapshot.nodes[instance].nofailover
     local.hear(cluster.stands_by("n2", incarnation=2))
     node = cluster.snapshot.nodes[instance]
-    assert (node.nofailover, node.priority, node.registered_for) == (True, 7, 2)
+    assert (node.nofailover, node.priority, node.registered_incarnation) == (True, 7, 2)
     assert node.report is not None
     local.forget()
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=600)
@@ -120,7 +126,7 @@ class TestAnElasticIpOfTheNodesOwn:
         local.hear(cluster.stands_by("n2", incarnation=2))
         after = cluster.snapshot.nodes[cluster.instance("n2")]
         assert after.own_elastic_ips == {further: own}
-        assert after.would_lose(0) is None
+        assert after.displaced_elastic_ip(0) is None
         assert local.order(cluster)["outcome"] == "accepted"
 
     def test_is_neither_what_a_subnet_assigned_nor_the_clusters(
@@ -138,7 +144,7 @@ class TestAnElasticIpOfTheNodesOwn:
             "Instances"
         ][0]
         assert made["PublicIpAddress"]
-        found = Ec2(ec2).node(made["InstanceId"])
+        found = Ec2(ec2).describe_node(made["InstanceId"])
         assert found is not None
         assert found[1].own_elastic_ips == {}
 
@@ -161,8 +167,8 @@ def test_an_elastic_ip_that_was_exchanged_is_put_where_the_old_one_was(
     new_ip = exchange(aws, cluster)
     local.hear(cluster.stands_by("n2", incarnation=2))
     after = cluster.address
-    assert f"{new_ip} takes the place of {before.public_ip} for eip" in str(local.told)
-    assert (after.public_ip, after.association_id, after.interface_id) == (new_ip, None, None)
+    assert f"{new_ip} takes the place of {before.ip} for eip" in str(local.told)
+    assert (after.ip, after.association_id, after.interface_id) == (new_ip, None, None)
     assert (after.holder, after.term, after.rule) == (before.holder, before.term, before.rule)
     local.hear(cluster.claims("n2", incarnation=2))
     assert cluster.holder == "n1", "no claim is won by it"
@@ -184,17 +190,17 @@ def test_an_exchange_that_loses_its_race_comes_with_the_next_start(
         def __getattr__(self, name: str) -> Any:
             return getattr(store, name)
 
-        def readdress(self, snapshot: Snapshot, addresses: Mapping[str, Address]) -> Any:
+        def readdress(self, snapshot: ClusterState, addresses: Mapping[str, Address]) -> Any:
             assert isinstance(store.pause(snapshot, 0), Committed)
             return store.readdress(snapshot, addresses)
 
     arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=Overtaken())
     local.hear(cluster.stands_by("n2", incarnation=2))
     local.arbiter = arbiter
-    assert cluster.address.public_ip == old_ip
+    assert cluster.address.ip == old_ip
     assert "takes the place" not in str(local.told)
     local.hear(cluster.stands_by("n2", incarnation=3), after_seconds=5)
-    assert cluster.address.public_ip == new_ip
+    assert cluster.address.ip == new_ip
 
 
 def untag(aws: EmbeddedAws, resource: str) -> None:
@@ -261,7 +267,7 @@ def test_an_ec2_that_does_not_answer_changes_nothing_of_a_registered_node(
     assert "n2 stays registered as it was" in str(local.told)
     fault.clear()
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=5)
-    assert cluster.snapshot.nodes[before.instance_id].registered_for == 2
+    assert cluster.snapshot.nodes[before.instance_id].registered_incarnation == 2
 
 
 class OneInstance:
@@ -282,7 +288,7 @@ def test_the_primary_interface_gets_the_addresses_unless_a_tag_names_another() -
         return {**made, "Attachment": {"DeviceIndex": index}}
 
     client: Any = OneInstance(interface(1), interface(0), interface(2))
-    found = Ec2(client).node("i-1")
+    found = Ec2(client).describe_node("i-1")
     assert found is not None
     assert found[1].interface_id == "eni-0"
 
@@ -294,7 +300,7 @@ def test_of_several_network_cards_the_first_has_the_primary_interface() -> None:
     first = {"NetworkCardIndex": 0, "DeviceIndex": 0}
     primary = {"NetworkInterfaceId": "eni-0", "PrivateIpAddress": "10.0.0.1", "Attachment": first}
     client: Any = OneInstance(other, primary)
-    found = Ec2(client).node("i-1")
+    found = Ec2(client).describe_node("i-1")
     assert found is not None
     assert found[1].interface_id == "eni-0"
 
@@ -303,22 +309,24 @@ def test_private_addresses_count_by_number_however_ec2_lists_them() -> None:
     listed = [{"PrivateIpAddress": f"10.0.0.{n}"} for n in (100, 20, 50, 9)]
     interface = {"NetworkInterfaceId": "eni-1", "PrivateIpAddress": "10.0.0.50"}
     client: Any = OneInstance({**interface, "PrivateIpAddresses": listed})
-    found = Ec2(client).node("i-1")
+    found = Ec2(client).describe_node("i-1")
     assert found is not None
     assert found[1].private_ips == ("10.0.0.50", "10.0.0.9", "10.0.0.20", "10.0.0.100")
 
 
 def test_a_terminated_instance_that_an_order_names_is_not_forgotten() -> None:
-    gone = builders.node(2, builders.last_report(2), ec2=Ec2Evidence("terminated", 0, 1))
-    assert departed(builders.snapshot(builders.holding(), gone)) == (builders.N2,)
-    order = Order("ops-1", builders.N2, force=True, issued_at_ms=0, until_ms=builders.NOW)
-    at = builders.address(order=order)
-    assert departed(builders.snapshot(builders.holding(), gone, at=at)) == ()
+    gone = builders.node(
+        2, builders.last_report(2), ec2_event=InstanceStateEvent("terminated", 0, 1)
+    )
+    assert list_removable_nodes(builders.snapshot(builders.holding(), gone)) == (builders.N2,)
+    order = FailoverRequest("ops-1", builders.N2, force=True, issued_at_ms=0, until_ms=builders.NOW)
+    at = builders.address(request=order)
+    assert list_removable_nodes(builders.snapshot(builders.holding(), gone, at=at)) == ()
 
 
 def test_an_interface_with_ipv6_addresses_only_can_take_no_elastic_ip() -> None:
     client: Any = OneInstance({"NetworkInterfaceId": "eni-1", "PrivateIpAddresses": []})
-    found = Ec2(client).node("i-1")
+    found = Ec2(client).describe_node("i-1")
     assert found is not None
     assert found[1].private_ips == ()
 

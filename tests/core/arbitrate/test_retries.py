@@ -62,7 +62,7 @@ class TestOneLostReply:
         local.settle_on_n1(cluster)
         lose()
         assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
-        assert cluster.address.order is not None
+        assert cluster.address.request is not None
         (accepted,) = told(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
@@ -86,7 +86,7 @@ class TestOneLostReply:
         assert local.told.of("decided") == ["R070", "R070"]
         assert local.told.of("count") == ["Moves", "MoveTime"]
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
-        assert cluster.snapshot.waiting == ()
+        assert cluster.snapshot.outbox == ()
 
     def test_of_a_release(self, cluster: Cluster, local: Local, lose: Callable[..., None]) -> None:
         local.settle_on_n1(cluster)
@@ -113,7 +113,7 @@ class TestNoReplyAtAll:
         local.hear(cluster.runs("n1"), after_seconds=10)
         (paused,) = told(cluster)
         assert paused.endswith(" (by alice: “kernel update”)")
-        assert cluster.snapshot.waiting == ()
+        assert cluster.snapshot.outbox == ()
 
     def test_to_an_order_is_told_as_unknown_and_asking_again_tells(
         self, cluster: Cluster, local: Local, lose: Callable[..., None]
@@ -157,7 +157,7 @@ class TestAHistoryThatTakesNoLine:
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
         local.hear(claim)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
-        assert len(cluster.snapshot.waiting) == 1
+        assert len(cluster.snapshot.outbox) == 1
         assert "a line of history waits" in str(local.told)
         aws.faults.clear()
         local.forget()

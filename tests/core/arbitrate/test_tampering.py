@@ -91,7 +91,7 @@ def test_a_claim_that_eventbridge_kept_back_for_too_long_moves_nothing(cluster: 
     assert cluster.address.holder is None
     heard = cluster.snapshot.nodes[cluster.instance("n1")].report
     assert heard is not None
-    assert 38_000 < heard.late_ms < 60_000
+    assert 38_000 < heard.delay_ms < 60_000
     cluster.say(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
 

@@ -14,7 +14,7 @@ ALONE = Ballot(12, 8)
 
 def told(cluster: Cluster, node: str) -> str:
     """As the node reads it."""
-    return read_status(cluster.item()).votes[cluster.instance(node)].word
+    return read_status(cluster.item()).votes[cluster.instance(node)].state
 
 
 def test_without_it_the_state_has_not_a_byte_of_it(cluster: Cluster, local: Local) -> None:

@@ -13,8 +13,8 @@ from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Seen
-from eip_arbiter.widget.board import Board
+from eip_arbiter.looks import CheckResult
+from eip_arbiter.widget.board import Dashboard
 from eip_arbiter.widget.picture import picture
 
 from lab.embedded.faults import Fault
@@ -79,7 +79,7 @@ def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
 ) -> None:
     read_earlier = unfinished.snapshot
     local.hear(unfinished.stands_by("n2"))
-    local.arbiter.on_snapshot(read_earlier)
+    local.arbiter.reconcile(read_earlier)
     assert unfinished.world.holder() == "n1"
 
 
@@ -109,12 +109,12 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
-    unfinished: Cluster, local: Local, board: Board
+    unfinished: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.hear(unfinished.stands_by("n2"), after_seconds=120)
     state = unfinished.snapshot
-    health = board.judge.cluster(state, Seen())
-    nodes = sorted(state.own.values(), key=lambda node: node.name)
+    health = board.checker.check_cluster(state, CheckResult())
+    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
     assert f"and has {unfinished.public_ip}. n2" in str(picture(health, nodes, {}))
 
 

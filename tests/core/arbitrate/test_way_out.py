@@ -10,9 +10,9 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.arbitrate.moving import WAY_OUT_MS, Mover
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Node, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import NOT_ALLOWED, NOT_FREE, Association, FailureKind, MoveFailedError
+from eip_arbiter.ports import ALREADY_ASSOCIATED, UNAUTHORIZED, Association, Ec2Error, FailureKind
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -49,7 +49,7 @@ class Ec2:
         assert told
         self.calls.append(f"to {interface_id}" if take else f"to {interface_id} if it is free")
         if "off eipassoc-1" not in self.calls:
-            raise MoveFailedError("Unavailable", "not now")
+            raise Ec2Error("Unavailable", "not now")
         return "eipassoc-2"
 
     def disassociate(self, association_id: str) -> None:
@@ -64,8 +64,8 @@ class Ec2:
 
 def move(ec2: Ec2, address: Address, now_ms: int, node: Node = NODE) -> str:
     due = replace(address, deadline_ms=now_ms + 10_000)
-    snapshot = Snapshot("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
-    placed = Mover(ec2, Policy(), lambda: now_ms).place(snapshot, due, look=False)
+    snapshot = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
+    placed = Mover(ec2, Policy(), lambda: now_ms).move(snapshot, due, look=False)
     return placed.association.association_id
 
 
@@ -78,10 +78,10 @@ def test_after_a_minute_it_is_taken_off_by_its_recorded_association() -> None:
 def test_an_old_interface_without_the_tag_is_not_held_against_the_new_node() -> None:
     class Untagged(Ec2):
         def disassociate(self, association_id: str) -> None:
-            raise MoveFailedError(NOT_ALLOWED, association_id, FailureKind.DENIED)
+            raise Ec2Error(UNAUTHORIZED, association_id, FailureKind.DENIED)
 
     ec2 = Untagged()
-    with pytest.raises(MoveFailedError, match="not now"):
+    with pytest.raises(Ec2Error, match="not now"):
         move(ec2, MOVED, WAY_OUT_MS)
     assert ec2.calls == [f"to {NODE.interface_id}"]
 
@@ -98,7 +98,7 @@ def test_a_node_with_an_elastic_ip_of_its_own_gets_it_all_the_same() -> None:
     ("address", "now_ms"),
     [
         (MOVED, WAY_OUT_MS - 1),
-        (MOVED, WAY_OUT_MS + Policy().move_ms),
+        (MOVED, WAY_OUT_MS + Policy().move_timeout_ms),
         (replace(MOVED, denied_term=MOVED.term), WAY_OUT_MS),
         (replace(MOVED, interface_id=NODE.interface_id), WAY_OUT_MS),
         (replace(MOVED, association_id=None), WAY_OUT_MS),
@@ -107,7 +107,7 @@ def test_a_node_with_an_elastic_ip_of_its_own_gets_it_all_the_same() -> None:
 )
 def test_it_stays_where_it_is_otherwise(address: Address, now_ms: int) -> None:
     ec2 = Ec2()
-    with pytest.raises(MoveFailedError, match="not now"):
+    with pytest.raises(Ec2Error, match="not now"):
         move(ec2, address, now_ms)
     assert ec2.calls == [f"to {NODE.interface_id}"]
 
@@ -121,9 +121,9 @@ def test_what_somebody_got_meanwhile_is_not_taken(cluster: Cluster, local: Local
         cluster.world.nodes["n2"].interface_id,
         cluster.world.nodes["n2"].private_ips[0],
     )
-    with pytest.raises(MoveFailedError) as refused:
+    with pytest.raises(Ec2Error) as refused:
         local.arbiter.floating_ips.associate(*there, take=False)
-    assert (refused.value.code, refused.value.is_definite) == (NOT_FREE, True)
+    assert (refused.value.code, refused.value.is_definite) == (ALREADY_ASSOCIATED, True)
     assert not refused.value.is_denial
     assert cluster.world.holder() == "n1"
 
@@ -166,9 +166,9 @@ class Outage:
     ) -> str:
         if self.first:
             code, self.first = self.first, ""
-            raise MoveFailedError(code, "not now", KINDS[code])
+            raise Ec2Error(code, "not now", KINDS[code])
         if self.real.locate(allocation_id) is not None:
-            raise MoveFailedError("Unavailable", "nothing that is associated is moved")
+            raise Ec2Error("Unavailable", "nothing that is associated is moved")
         return self.real.associate(allocation_id, interface_id, private_ip, take=take, told=told)
 
     def disassociate(self, association_id: str) -> None:
@@ -207,7 +207,7 @@ def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
     local.arbiter = replace(as_usual, floating_ips=ec2)
     local.hear(claim)
     local.wait(WAY_OUT_MS / 1000)
-    retry_seconds = as_usual.policy.retry_ms / 1000
+    retry_seconds = as_usual.policy.retry_delay_ms / 1000
     # A try for which no time was left says nothing about EC2.
     for code in ("RequestLimitExceeded", "DeadlineTooNear") * 6:
         ec2.first = code
@@ -249,10 +249,10 @@ class Unanswered(Outage):
         told: bool = False,
     ) -> str:
         if not take and self.real.locate(allocation_id):
-            raise MoveFailedError(NOT_FREE, "it is with somebody", FailureKind.REJECTED)
+            raise Ec2Error(ALREADY_ASSOCIATED, "it is with somebody", FailureKind.REJECTED)
         association_id = self.real.associate(
             allocation_id, interface_id, private_ip, take=take, told=told
         )
         if self.loses_answers:
-            raise MoveFailedError("ReadTimeoutError", "no answer")
+            raise Ec2Error("ReadTimeoutError", "no answer")
         return association_id

@@ -9,10 +9,10 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.aws.ec2_address import Ec2Addresses
-from eip_arbiter.aws.tags import TAG_CLUSTER, wrong_of_address, wrong_of_instance
+from eip_arbiter.aws.ec2_address import ElasticIpProvider
+from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_instance_tags
 from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.operate.inspecting import Inspection
 from eip_contract.report import ReportRejected
@@ -25,40 +25,42 @@ pytestmark = pytest.mark.long
 
 @pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
 def test_what_is_no_whole_number_is_told_with_its_value(value: str) -> None:
-    told = wrong_of_address({"eip-arbiter:private-ip-index": value})
+    told = validate_address_tags({"eip-arbiter:private-ip-index": value})
     assert told.endswith("not a whole number from 0 on")
     assert ascii(value) in told
-    assert "0 is taken" in wrong_of_instance({"eip-arbiter:priority": value}, ("eni-a",), "eni-a")
+    assert "0 is taken" in validate_instance_tags(
+        {"eip-arbiter:priority": value}, ("eni-a",), "eni-a"
+    )
 
 
 def test_an_address_of_a_carrier_does_not_end_the_check_of_all_clusters() -> None:
     tags = [{"Key": TAG_CLUSTER, "Value": "web"}]
     carriers = {"AllocationId": "eipalloc-1", "CarrierIp": "198.51.100.7", "Tags": tags}
     client: Any = SimpleNamespace(describe_addresses=lambda **_: {"Addresses": [carriers]})
-    (address,) = Ec2Addresses(client).tagged()["web"].addresses
-    assert address.public_ip == "198.51.100.7"
+    (address,) = ElasticIpProvider(client).tagged()["web"].addresses
+    assert address.ip == "198.51.100.7"
 
 
 @pytest.mark.parametrize("value", ["", "0", "1", "014"])
 def test_whole_numbers_and_empty_values_are_well(value: str) -> None:
-    assert wrong_of_address({"eip-arbiter:private-ip-index": value}) == ""
-    assert wrong_of_instance({"eip-arbiter:priority": value}, ("eni-a",), "eni-a") == ""
+    assert validate_address_tags({"eip-arbiter:private-ip-index": value}) == ""
+    assert validate_instance_tags({"eip-arbiter:priority": value}, ("eni-a",), "eni-a") == ""
 
 
 def test_other_tags_are_told_as_well() -> None:
     interfaces = ("eni-a", "eni-b")
-    assert wrong_of_instance({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
-    gone = wrong_of_instance({"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a")
+    assert validate_instance_tags({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
+    gone = validate_instance_tags({"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a")
     assert gone == (
         "its tag eip-arbiter:interface is 'eni-gone', none of its interfaces: eni-a is taken"
     )
     for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
-        assert wrong_of_instance({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
-    ture = wrong_of_instance({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
+        assert validate_instance_tags({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
+    ture = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
     assert (
         ture == "its tag eip-arbiter:nofailover is 'ture', neither true nor false: false is taken"
     )
-    assert "not the name" in wrong_of_address({"eip-arbiter:resource": "a b"})
+    assert "not the name" in validate_address_tags({"eip-arbiter:resource": "a b"})
 
 
 @pytest.fixture
@@ -86,8 +88,8 @@ def node(cluster: Cluster, name: str) -> Node:
 
 def ill(local: Local, cluster: Cluster) -> str:
     """What the doctor complains about."""
-    reader = DynamoDbFleet(local.dynamodb, cluster.table_name)
-    inspection = Inspection(local.arbiter, reader, looks=Ec2(local.ec2))
+    reader = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
+    inspection = Inspection(local.arbiter, reader, ec2=Ec2(local.ec2))
     answer = inspection.doctor({"cluster": cluster.id})
     return "" if answer["outcome"] == "ok" else str(answer["sentence"])
 
@@ -169,7 +171,7 @@ class TestANode:
         watched.look(1)
         says = f"'eni-gone', none of its interfaces: {before.interface_id} is taken"
         assert says in str(watched.local.told)
-        assert says in node(cluster, "n2").wrong_tags
+        assert says in node(cluster, "n2").tag_errors
         fact = "a tag of n2 is wrong. Its tag eip-arbiter:interface is"
         assert f"{fact} {says}" in ill(watched.local, cluster)
         item = aws.client("dynamodb", "looks").get_item(
@@ -179,7 +181,7 @@ class TestANode:
         assert says in read_status(item).wrong_tags[before.instance_id], "what its agent reads"
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
         watched.look(1)
-        assert node(cluster, "n2").wrong_tags == ""
+        assert node(cluster, "n2").tag_errors == ""
 
     def test_that_claims_without_its_private_address_is_looked_at_again(
         self, ec2: Any, watched: Watched, cluster: Cluster

@@ -7,7 +7,7 @@ from typing import Any
 
 from builders import N2, NOW
 from eip_arbiter.decision.outcome import Decision, Grant, Keep
-from eip_arbiter.decision.snapshot import Order
+from eip_arbiter.decision.snapshot import FailoverRequest
 
 
 def granted_to(decision: Decision, rule: str) -> str:
@@ -21,6 +21,8 @@ def kept(decision: Decision) -> str:
     return decision.rule
 
 
-def order(**changes: Any) -> Order:
-    made = Order("ops-1", target=N2, force=False, issued_at_ms=NOW - 1_000, until_ms=NOW + 60_000)
+def order(**changes: Any) -> FailoverRequest:
+    made = FailoverRequest(
+        "ops-1", target=N2, force=False, issued_at_ms=NOW - 1_000, until_ms=NOW + 60_000
+    )
     return replace(made, **changes)

@@ -7,18 +7,18 @@ from typing import Any
 
 import pytest
 from builders import N1, N2, NOW, address, claiming, decided, going, holding, snapshot, standing_by
-from eip_arbiter.decision.outcome import Keep, Note
-from eip_arbiter.decision.snapshot import Node, Phase, Snapshot
-from eip_contract.answer import Answer
+from eip_arbiter.decision.outcome import Keep, Update
+from eip_arbiter.decision.snapshot import ClusterState, Node, Phase
+from eip_contract.answer import Reply
 
 MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NOW + 1_000}
 
 
-def told(cluster: Snapshot) -> str | None:
+def told(cluster: ClusterState) -> str | None:
     """The reason of n2's answer."""
     decision = decided(cluster)
-    assert isinstance(decision, Keep | Note), decision
-    answers = (decision if isinstance(decision, Note) else cluster.addresses["eip"]).answers
+    assert isinstance(decision, Keep | Update), decision
+    answers = (decision if isinstance(decision, Update) else cluster.addresses["eip"]).replies
     return answers[N2].reason if N2 in answers else None
 
 
@@ -26,8 +26,8 @@ def banned(**changes: Any) -> Node:
     return claiming(state="stopped", awaiting=(), claim=90, ago_ms=0, **changes)
 
 
-def was(reason: str, ago_ms: int = 1_000) -> dict[str, Answer]:
-    return {N2: Answer(reason, 1, 90, NOW - ago_ms)}
+def was(reason: str, ago_ms: int = 1_000) -> dict[str, Reply]:
+    return {N2: Reply(reason, 1, 90, NOW - ago_ms)}
 
 
 def test_a_start_is_refused_only_once_the_holder_has_answered_since_it_began() -> None:
@@ -42,12 +42,12 @@ def test_the_quorate_side_gives_the_holder_time_to_learn_that_it_has_no_quorum()
 
 
 def test_an_answer_is_written_again_only_for_a_new_start_and_makes_no_history_then() -> None:
-    at = address(answers=was("split"))
+    at = address(replies=was("split"))
     assert isinstance(decided(snapshot(holding(), claiming(claim=90), at=at)), Keep)
     again = decided(snapshot(holding(), claiming(claim=91), at=at))
-    assert isinstance(again, Note)
-    assert again.quiet
-    assert again.answers[N2].is_for((1, 91))
+    assert isinstance(again, Update)
+    assert again.is_quiet
+    assert again.replies[N2].is_for_claim((1, 91))
 
 
 @pytest.mark.parametrize(
@@ -65,11 +65,11 @@ def test_an_answer_is_written_again_only_for_a_new_start_and_makes_no_history_th
     ],
 )
 def test_a_refusal_lasts_as_long_as_the_holder_serves(holder: Node, reason: str) -> None:
-    assert told(snapshot(holder, banned(), at=address(answers=was("split")))) == reason
+    assert told(snapshot(holder, banned(), at=address(replies=was("split")))) == reason
 
 
 def test_a_refusal_ends_when_the_nodes_join_or_only_the_refused_one_has_quorum() -> None:
-    at = address(answers=was("split"))
+    at = address(replies=was("split"))
     assert told(snapshot(holding(), banned(lost=()), at=at)) == "free"
     assert told(snapshot(holding(quorate=False), banned(quorum_mode="majority"), at=at)) == "free"
 
@@ -86,7 +86,7 @@ def test_a_tag_and_a_pause_are_named(node: Node) -> None:
 
 @pytest.mark.parametrize("reason", ["tag", "place", "paused"])
 def test_a_refusal_ends_as_soon_as_its_reason_is_gone(reason: str) -> None:
-    assert told(snapshot(standing_by(1), banned(), at=address(answers=was(reason)))) == "free"
+    assert told(snapshot(standing_by(1), banned(), at=address(replies=was(reason)))) == "free"
 
 
 def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good() -> None:
@@ -95,8 +95,8 @@ def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good
 
     assert without(claiming(claim=90)) is None
     assert without(claiming(claim=90, for_ms=12_000)) == "place"
-    assert without(banned(), answers=was("place")) == "place"
-    assert without(banned(), answers=was("place", 20_000)) == "free"
+    assert without(banned(), replies=was("place")) == "place"
+    assert without(banned(), replies=was("place", 20_000)) == "free"
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good
         ({"serve_without": False}, None),
         ({"denied_term": 7}, "ec2"),
         ({"denied_term": 6}, "early"),
-        ({"denied_term": 7, "answers": {N1: Answer("ec2")}}, "early"),
+        ({"denied_term": 7, "replies": {N1: Reply("ec2")}}, "early"),
     ],
 )
 def test_a_start_whose_address_ec2_has_not_moved(changes: dict[str, Any], reason: str) -> None:
@@ -124,4 +124,4 @@ def test_ec2s_no_fails_no_start_where_no_other_node_could_serve(other: Node) -> 
 
 @pytest.mark.parametrize("holder", [holding(), standing_by(1, for_ms=0)], ids=["runs", "is idle"])
 def test_a_holder_in_sight_ends_a_refusal_though_a_third_node_is_dead(holder: Node) -> None:
-    assert told(snapshot(holder, banned(lost=("n3",)), at=address(answers=was("split")))) == "free"
+    assert told(snapshot(holder, banned(lost=("n3",)), at=address(replies=was("split")))) == "free"

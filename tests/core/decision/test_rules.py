@@ -226,7 +226,7 @@ class TestR070Silent:
         report = {"state": "starting", "for_ms": 9_000, "next_report_within_ms": 1_000, **says}
         ago_ms = report.pop("silent_ms")
         late_ms = report.pop("said_ago_ms", max(since_ms, ago_ms)) - ago_ms
-        mute = node(1, last_report(1, ago_ms=ago_ms, late_ms=late_ms, **report))
+        mute = node(1, last_report(1, ago_ms=ago_ms, delay_ms=late_ms, **report))
         challenger = claiming(alarm_ms=since_ms - 100)
         assert decided(snapshot(mute, challenger, at=at)).rule == rule
 
@@ -272,9 +272,9 @@ def test_every_decision_says_one_plain_sentence_with_the_address_in_it() -> None
         snapshot(holding(ago_ms=10), claiming()),
         snapshot(holding(public_ips=()), standing_by()),
         snapshot(standing_by(1), standing_by(2)),
-        snapshot(at=address(order=order())),
+        snapshot(at=address(request=order())),
     ]
     for cluster in clusters:
-        sentence = decided(cluster).sentence
+        sentence = decided(cluster).message
         assert "203.0.113.10 (eip)" in sentence
         assert "\n" not in sentence

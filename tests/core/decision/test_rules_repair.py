@@ -46,9 +46,9 @@ class TestR080Drift:
 
     def test_a_late_report_tells_of_the_time_when_it_was_said(self) -> None:
         at = address(changed_at_ms=NOW - 20_000)
-        before = holding(public_ips=(), ago_ms=0, late_ms=5_000)
+        before = holding(public_ips=(), ago_ms=0, delay_ms=5_000)
         assert kept(decided(snapshot(before, standing_by(), at=at))) == "R999"
-        after = holding(public_ips=(), ago_ms=0, late_ms=4_999)
+        after = holding(public_ips=(), ago_ms=0, delay_ms=4_999)
         assert granted_to(decided(snapshot(after, standing_by(), at=at)), "R080") == N1
 
     def test_the_metadata_service_may_lag_after_a_move(self) -> None:

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from builders import N2, NOW, address, claiming, dead, decided, holding, refused, snapshot
 from core.decision.expected import granted_to, kept
-from eip_arbiter.decision.outcome import Note
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.outcome import Update
+from eip_arbiter.decision.snapshot import ClusterState
 
 
 class TestR071QuorateSide:
-    def sides(self, *, holder: bool, claimant: bool, mode: str = "majority") -> Snapshot:
+    def sides(self, *, holder: bool, claimant: bool, mode: str = "majority") -> ClusterState:
         return snapshot(
             holding(ago_ms=100, quorate=holder, quorum_mode=mode),
             claiming(quorate=claimant, quorum_mode=mode),
@@ -39,18 +39,18 @@ class TestR071QuorateSide:
 
 
 class TestR072SplitBrain:
-    def answering(self) -> Snapshot:
+    def answering(self) -> ClusterState:
         return snapshot(holding(ago_ms=200, next_report_within_ms=1_000), claiming())
 
     def test_a_holder_that_answers_keeps_it_and_the_refusal_is_noted(self) -> None:
         decision = decided(self.answering())
-        assert isinstance(decision, Note)
+        assert isinstance(decision, Update)
         assert decision.rule == "R072"
-        assert decision.answers[N2] == ("split", 1, 102, NOW)
+        assert decision.replies[N2] == ("split", 1, 102, NOW)
 
     def test_the_same_refusal_is_noted_once(self) -> None:
         cluster = self.answering()
-        noted = address(answers=refused(N2, NOW - 500))
+        noted = address(replies=refused(N2, NOW - 500))
         again = replace(cluster, addresses={"eip": noted})
         assert kept(decided(again)) == "R072"
 
@@ -73,15 +73,15 @@ class TestR072SplitBrain:
     def test_a_late_claim_from_before_the_grant_is_no_split_brain(self) -> None:
         at = address(holder=N2, term=8, changed_at_ms=NOW - 5_000)
         answers = holding(2, ago_ms=0)
-        before = claiming(1, lost=("n2",), alarm_ms=20_000, ago_ms=0, late_ms=5_000)
+        before = claiming(1, lost=("n2",), alarm_ms=20_000, ago_ms=0, delay_ms=5_000)
         assert kept(decided(snapshot(before, answers, at=at))) == "R999"
-        after = claiming(1, lost=("n2",), alarm_ms=20_000, ago_ms=0, late_ms=4_999)
+        after = claiming(1, lost=("n2",), alarm_ms=20_000, ago_ms=0, delay_ms=4_999)
         assert decided(snapshot(after, answers, at=at)).rule == "R072"
 
     def test_the_challenge_is_closed_when_nobody_challenges_any_more(self) -> None:
-        decision = decided(snapshot(at=address(answers=refused(N2, NOW - 9_000))))
-        assert isinstance(decision, Note)
-        assert not decision.answers
+        decision = decided(snapshot(at=address(replies=refused(N2, NOW - 9_000))))
+        assert isinstance(decision, Update)
+        assert not decision.replies
 
 
 def test_what_the_holder_said_before_its_grant_answers_no_challenge() -> None:

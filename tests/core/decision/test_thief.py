@@ -21,11 +21,11 @@ from builders import (
     snapshot,
 )
 from eip_arbiter.decision import decide, wrong_moves
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.outcome import Grant, Keep
 from eip_arbiter.decision.policy import DAY_MS, HOUR_MS
-from eip_arbiter.decision.snapshot import Snapshot, Taken
-from eip_arbiter.decision.transition import apply, settle
+from eip_arbiter.decision.snapshot import ClusterState, Takeover
+from eip_arbiter.decision.transition import apply_change, confirm_move
 from eip_contract.report import ResourceState
 
 MOST_MOVES_A_DAY = 12
@@ -38,7 +38,7 @@ class Theft:
 
     def __init__(self) -> None:
         addresses = {r: address(resource=r, granted_at_ms=NOW - 60_000) for r in BOTH}
-        self.state = Snapshot("web", 1, {}, addresses)
+        self.state = ClusterState("web", 1, {}, addresses)
         self.now_ms, self.active, self.wanted = NOW, 1, BOTH
         self.lies: dict[str, Any] = {}
         self.moves: dict[str, list[int]] = {r: [] for r in BOTH}
@@ -54,7 +54,7 @@ class Theft:
         report = last_report(
             number, received_at_ms=self.now_ms, resources=resources, awaiting=awaiting, **more
         )
-        speaker = node(number, report, alarm_since_ms=NOW if awaiting else None)
+        speaker = node(number, report, challenge_since_ms=NOW if awaiting else None)
         self.state = replace(self.state, nodes={**self.state.nodes, instance: speaker})
         for resource in BOTH:
             self.decide(resource)
@@ -66,9 +66,9 @@ class Theft:
         )
         if isinstance(change, Keep):
             return
-        after = apply(before, change, POLICY, self.now_ms)
+        after = apply_change(before, change, POLICY, self.now_ms)
         if isinstance(change, Grant):
-            after = settle(after, f"eipassoc-{after.holder}", "eni-1", self.now_ms)
+            after = confirm_move(after, f"eipassoc-{after.holder}", "eni-1", self.now_ms)
         if after.holder != before.holder:
             self.moves[resource].append(self.now_ms)
         self.state = replace(self.state, addresses={**self.state.addresses, resource: after})
@@ -174,21 +174,21 @@ def test_late_heartbeats_give_the_thief_no_more() -> None:
 @pytest.mark.parametrize(
     ("taken", "allowed_ms"),
     [
-        pytest.param(Taken(1, NOW - HOUR_MS + 1, 0), 11_000, id="a wrong move"),
-        pytest.param(Taken(1, NOW - HOUR_MS, 0), 3_000, id="an hour later"),
-        pytest.param(Taken(1, NOW - HOUR_MS, 1), 12_000, id="the second one"),
-        pytest.param(Taken(1, NOW - DAY_MS + 1, 9), 13_000, id="the tenth one"),
-        pytest.param(Taken(1, NOW - DAY_MS, 9), 3_000, id="a day later"),
-        pytest.param(Taken(0, NOW - 60_000, 0), 3_000, id="the node had died"),
-        pytest.param(Taken(1, NOW - 1, 0), 3_000, id="it has not spoken since"),
+        pytest.param(Takeover(1, NOW - HOUR_MS + 1, 0), 11_000, id="a wrong move"),
+        pytest.param(Takeover(1, NOW - HOUR_MS, 0), 3_000, id="an hour later"),
+        pytest.param(Takeover(1, NOW - HOUR_MS, 1), 12_000, id="the second one"),
+        pytest.param(Takeover(1, NOW - DAY_MS + 1, 9), 13_000, id="the tenth one"),
+        pytest.param(Takeover(1, NOW - DAY_MS, 9), 3_000, id="a day later"),
+        pytest.param(Takeover(0, NOW - 60_000, 0), 3_000, id="the node had died"),
+        pytest.param(Takeover(1, NOW - 1, 0), 3_000, id="it has not spoken since"),
     ],
 )
-def test_only_a_wrong_move_costs_patience(taken: Taken, allowed_ms: int) -> None:
-    at = address(taken={N1[wrong_moves.SHORT_ID]: taken})
-    case = Case(snapshot(holding(), claiming(), at=at), at, POLICY, NOW)
+def test_only_a_wrong_move_costs_patience(taken: Takeover, allowed_ms: int) -> None:
+    at = address(takeovers={N1[wrong_moves.SHORT_ID]: taken})
+    case = RuleContext(snapshot(holding(), claiming(), at=at), at, POLICY, NOW)
     assert case.allowed_silence_ms(claiming()) == allowed_ms
 
 
 def test_a_move_off_an_unreadable_pacemaker_is_never_wrong() -> None:
     state = snapshot(holding(pacemaker_state="unknown"), claiming())
-    assert not wrong_moves.record(state, address(), NOW)
+    assert not wrong_moves.record_takeover(state, address(), NOW)

@@ -20,9 +20,9 @@ from builders import (
     snapshot,
     standing_by,
 )
-from eip_arbiter.decision.outcome import Grant, ReportSeen
-from eip_arbiter.decision.snapshot import Node, Order, Snapshot
-from eip_arbiter.decision.votes import count
+from eip_arbiter.decision.outcome import Grant, ReportVersion
+from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Node
+from eip_arbiter.decision.votes import decide_vote
 from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
 
@@ -30,12 +30,12 @@ WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
 KEEPS = ALONE._replace(keeps=True)
 GAVE_UP: dict[str, Any] = {
     "could_run": False,
-    "why_not": "db has failed",
+    "reason": "db has failed",
     "reason_code": ReasonCode.RESOURCE_FAILED,
     "ballot": ALONE,
 }
-FORCED = address(order=Order("o-1", N2, True, NOW - 1_000, NOW + 60_000))
-ORDERED = address(order=Order("o-1", N2, False, NOW - 1_000, NOW + 60_000))
+FORCED = address(request=FailoverRequest("o-1", N2, True, NOW - 1_000, NOW + 60_000))
+ORDERED = address(request=FailoverRequest("o-1", N2, False, NOW - 1_000, NOW + 60_000))
 
 
 def asking(**changes: Any) -> Node:
@@ -43,7 +43,7 @@ def asking(**changes: Any) -> Node:
     return claiming(**{"state": "stopped", "awaiting": (), "ballot": ALONE, **changes})
 
 
-def with_n1(cluster: Snapshot, word: str = LENT, ago_ms: int = 60_000) -> Snapshot:
+def with_n1(cluster: ClusterState, word: str = LENT, ago_ms: int = 60_000) -> ClusterState:
     return replace(cluster, votes={N1: Vote(word, 12, 0, NOW - ago_ms)})
 
 
@@ -181,7 +181,7 @@ CASES = {
                 standing_by(
                     1,
                     could_run=False,
-                    why_not="banned by cli-ban-eip",
+                    reason="banned by cli-ban-eip",
                     reason_code=ReasonCode.BANNED_BY_COMMAND,
                     ballot=ALONE,
                 ),
@@ -198,7 +198,7 @@ CASES = {
                 standing_by(
                     1,
                     **GAVE_UP
-                    | {"why_not": "eip is disabled", "reason_code": ReasonCode.RESOURCE_DISABLED},
+                    | {"reason": "eip is disabled", "reason_code": ReasonCode.RESOURCE_DISABLED},
                 ),
                 asking(),
             )
@@ -236,19 +236,19 @@ CASES = {
 
 
 @pytest.mark.parametrize(("cluster", "n1", "n2"), CASES.values(), ids=CASES)
-def test_what_each_node_is_told(cluster: Snapshot, n1: str | None, n2: str | None) -> None:
-    changed = count(cluster, POLICY, NOW)
+def test_what_each_node_is_told(cluster: ClusterState, n1: str | None, n2: str | None) -> None:
+    changed = decide_vote(cluster, POLICY, NOW)
     told = changed.votes if changed else cluster.votes
-    assert [told[i].word if i in told else None for i in (N1, N2)] == [n1, n2]
-    assert count(replace(cluster, votes=told), POLICY, NOW) is None, (
+    assert [told[i].state if i in told else None for i in (N1, N2)] == [n1, n2]
+    assert decide_vote(replace(cluster, votes=told), POLICY, NOW) is None, (
         "asked again, it writes nothing"
     )
 
 
 def test_the_history_names_the_rule_that_would_move_the_address() -> None:
-    changed = count(SILENT, POLICY, NOW)
+    changed = decide_vote(SILENT, POLICY, NOW)
     assert changed is not None
-    assert changed.sentence == "n2 gets the third vote: n1 stopped reporting (3.4 s), as by R070"
+    assert changed.message == "n2 gets the third vote: n1 stopped reporting (3.4 s), as by R070"
 
 
 def test_no_address_goes_to_a_node_while_the_other_has_the_vote() -> None:
@@ -260,16 +260,16 @@ def test_no_address_goes_to_a_node_while_the_other_has_the_vote() -> None:
 def test_with_an_address_on_each_node_the_same_one_wins_whoever_asks_first() -> None:
     addresses = {"eip": address(), "other": address(resource="other", holder=N2)}
     first = replace(snapshot(holding(ballot=WHOLE), asking()), addresses=addresses)
-    assert count(first, POLICY, NOW) is None
-    both = count(
+    assert decide_vote(first, POLICY, NOW) is None
+    both = decide_vote(
         replace(snapshot(holding(ballot=ALONE), asking()), addresses=addresses), POLICY, NOW
     )
     assert both is not None
-    assert both.votes[N1].word == LENT
+    assert both.votes[N1].state == LENT
 
 
 def test_a_lapsed_vote_is_given_away_only_if_its_node_has_still_said_nothing() -> None:
     lapsed = snapshot(dead(silent_ms=30_000, ballot=ALONE), asking(), at=address(holder=N2))
-    changed = count(with_n1(lapsed), POLICY, NOW)
+    changed = decide_vote(with_n1(lapsed), POLICY, NOW)
     assert changed is not None
-    assert ReportSeen(N1, 1, 101) in changed.rested_on
+    assert ReportVersion(N1, 1, 101) in changed.read_set

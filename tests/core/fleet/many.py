@@ -22,7 +22,7 @@ def fleet(
     """So many clusters like this one, as the watch knows them; `changes` make some of them ill."""
     client = cluster.aws.client("dynamodb", "lab")
     memory = DynamoDbMemory(client, cluster.table_name)
-    before, calm = memory.clusters(), cluster.item()
+    before, calm = memory.list_cluster_ids(), cluster.item()
     items = []
     for name in names:
         item = {**deepcopy(calm), "pk": {"S": f"cluster#{name}"}}
@@ -32,8 +32,8 @@ def fleet(
     for begin in range(0, len(items), AT_ONCE):
         puts = [{"PutRequest": {"Item": item}} for item in items[begin : begin + AT_ONCE]]
         client.batch_write_item(RequestItems={cluster.table_name: puts})
-    memory.keep_clusters(frozenset(names))
+    memory.save_cluster_ids(frozenset(names))
     try:
         yield
     finally:
-        memory.keep_clusters(before)
+        memory.save_cluster_ids(before)

@@ -25,48 +25,48 @@ from builders import (
 )
 from core.widget.in_memory import Clusters
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot
-from eip_arbiter.decision.words import quoted
-from eip_arbiter.fleet.clusters import Cluster, Judge, Read
-from eip_arbiter.looks import Ec2Word, Seen
+from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Node, Phase
+from eip_arbiter.decision.words import quote_untrusted
+from eip_arbiter.fleet.clusters import ClusterHealth, ClusterRecord, HealthChecker
+from eip_arbiter.looks import CheckResult, Ec2Findings
 from eip_contract.reason_code import ReasonCode
 from eip_contract.report import ResourceState
 from eip_contract.vote import KEPT, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
 
-JUDGE = Judge(POLICY, lambda: NOW)
+JUDGE = HealthChecker(POLICY, lambda: NOW)
 BANNED: dict[str, Any] = {
     "could_run": False,
     "next_node": "",
-    "why_not": "constraint cli-ban-eip keeps eip off",
+    "reason": "constraint cli-ban-eip keeps eip off",
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 NO_FENCING: dict[str, Any] = {
     "next_node": "",
-    "why_not": "nothing could fence n1",
+    "reason": "nothing could fence n1",
     "reason_code": ReasonCode.NO_FENCING,
 }
 NO_QUORUM: dict[str, Any] = {
     "next_node": "",
-    "why_not": "no quorum",
+    "reason": "no quorum",
     "reason_code": ReasonCode.NO_QUORUM,
 }
-CIB_DENIED: dict[str, Any] = {"why_not": "denied", "reason_code": ReasonCode.SCHEDULER_UNAVAILABLE}
+CIB_DENIED: dict[str, Any] = {"reason": "denied", "reason_code": ReasonCode.SCHEDULER_UNAVAILABLE}
 FAILED: dict[str, Any] = {
     **BANNED,
-    "why_not": "app has failed (fail count 1)",
+    "reason": "app has failed (fail count 1)",
     "reason_code": ReasonCode.RESOURCE_FAILED,
 }
 DISABLED: dict[str, Any] = {
     **BANNED,
-    "why_not": "target-role of eip is Stopped",
+    "reason": "target-role of eip is Stopped",
     "reason_code": ReasonCode.RESOURCE_DISABLED,
 }
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PAUSED = {"paused_until_ms": NOW + 60_000}
-ORDER = {"order": Order("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
+ORDER = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
 FORCE, DOCTOR = "failover web --to n2 --force", "doctor web"
 
 
@@ -78,13 +78,15 @@ def n2(number: int = 2, **changes: Any) -> Node:
     return standing_by(number, **{"public_ips": (), "next_node": "n2", **changes})
 
 
-def of(*nodes: Node, at: Any = None, ec2: Any = None, tags: Any = (), **changes: Any) -> Cluster:
+def of(
+    *nodes: Node, at: Any = None, ec2: Any = None, tags: Any = (), **changes: Any
+) -> ClusterHealth:
     where = address(**{"changed_at_ms": NOW - 600_000, **(at or {})})
     state = replace(snapshot(*(nodes or (n1(), n2())), at=where), **changes)
-    return JUDGE.cluster(state, Seen({"eip": Ec2Word(NOW, **(ec2 or {}))}, tags))
+    return JUDGE.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
 
 
-def causes(cluster: Cluster) -> list[str]:
+def causes(cluster: ClusterHealth) -> list[str]:
     return [each.key.removeprefix("web/") for each in cluster.problems if not each.cause]
 
 
@@ -145,8 +147,8 @@ DOWN = {
 def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> None:
     cluster, command, why = DOWN[name]
     first = cluster.problems[0]
-    assert first.sentence == "DOWN: nobody serves web (203.0.113.10)."
-    assert why in first.why
+    assert first.message == "DOWN: nobody serves web (203.0.113.10)."
+    assert why in first.details
     assert first.command == f"eip-arbiter {command}"
     assert set(causes(cluster)) <= {"eip/down", "pause"}
     assert cluster.addresses[0].failover == "no"
@@ -158,7 +160,7 @@ def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> No
 def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any) -> None:
     cluster = of(n1(ballot=Ballot(8, 8)), n2(**away))
     assert causes(cluster) == ["vote"]
-    assert cluster.problems[0].text == (
+    assert cluster.problems[0].full_message == (
         "web is at risk: do not stop a node now, the third vote is away on n2. "
         "Run eip-agent doctor on n2."
     )
@@ -172,7 +174,7 @@ def test_the_vote_is_not_missed_where_it_is_there_or_a_node_is_gone_already() ->
 def test_nodes_that_are_all_silent_may_only_be_cut_off() -> None:
     cluster = of(n1(ago_ms=35_000), n2(ago_ms=35_000))
     assert causes(cluster) == ["eip/down"]
-    assert cluster.sentence.startswith("DOWN or cut off from AWS: no word from web")
+    assert cluster.message.startswith("DOWN or cut off from AWS: no word from web")
 
 
 THREE: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
@@ -210,7 +212,7 @@ SERVED = {
         of(n1(**BANNED), n2()), NODE_1, "at risk", "yes", "cannot keep running eip",
     ),
     "a split-brain": (
-        of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"answers": refused(N2)}),
+        of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
         "split-brain", "at risk", "no", "split-brain, n2 cannot reach n1. n1 keeps the address.",
     ),
     "two copies": (of(n1(), holding(2, public_ips=())), "eip/copies", "at risk", "no", "same time"),
@@ -273,7 +275,7 @@ def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str
     cluster, key, severity, failover, why = SERVED[name]
     assert causes(cluster) == [key]
     assert (cluster.problems[0].severity, cluster.addresses[0].failover) == (severity, failover)
-    assert why in cluster.sentence
+    assert why in cluster.message
 
 
 @pytest.mark.parametrize(
@@ -289,8 +291,8 @@ def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str
     ],
     ids=["calm", "just fresh", "resumed", "kept out", "passed over", "just moved", "a liar"],
 )
-def test_what_is_no_problem(cluster: Cluster) -> None:
-    assert cluster.sentence == "web is ok: n1 serves it, and a failover would work."
+def test_what_is_no_problem(cluster: ClusterHealth) -> None:
+    assert cluster.message == "web is ok: n1 serves it, and a failover would work."
 
 
 def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> None:
@@ -305,7 +307,7 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
             n1(
                 state="stopped",
                 could_run=False,
-                why_not="Pacemaker has no resource eip",
+                reason="Pacemaker has no resource eip",
                 reason_code=ReasonCode.RESOURCE_MISSING,
             ),
             n2(),
@@ -317,14 +319,14 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
     ],
     ids=["asked", "deleted", "a migration", "in use elsewhere", "an old start", "all by hand"],
 )
-def test_what_is_not_known_to_be_down_is_not_called_so(cluster: Cluster) -> None:
+def test_what_is_not_known_to_be_down_is_not_called_so(cluster: ClusterHealth) -> None:
     assert cluster.severity in ("at risk", "note")
 
 
 @pytest.mark.parametrize(("group", "keys"), [("g", ["db/down"]), ("", ["db/down", "eip/down"])])
 def test_a_group_is_down_once_and_independent_addresses_each(group: str, keys: list[str]) -> None:
     states = dict.fromkeys(("eip", "db"), ResourceState("failed", 60_000, group=group))
-    both = {"eip": address(), "db": address(resource="db", public_ip="203.0.113.11")}
+    both = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
     cluster = of(n1(resources=states), n2(resources=states), addresses=both)
     assert causes(cluster) == keys
     assert "--to n2 --resource db --force" in cluster.problems[0].command
@@ -336,18 +338,18 @@ def test_a_spare_that_has_long_been_dead_is_no_excuse_for_a_ban() -> None:
 
 def test_the_outage_of_one_address_hides_no_dead_standby_of_another() -> None:
     states = {"eip": ResourceState("started", 60_000), "db": ResourceState("failed", 60_000)}
-    both = {"eip": address(), "db": address(resource="db", public_ip="203.0.113.11")}
+    both = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
     cluster = of(n1(resources=states), n2(ago_ms=60_000), addresses=both)
     assert causes(cluster) == ["db/down", NODE_2]
 
 
-def named(name: str, cluster: Cluster) -> Read:
-    assert isinstance(cluster.snapshot, Snapshot)
-    return Read(name, replace(cluster.snapshot, cluster_id=name))
+def named(name: str, cluster: ClusterHealth) -> ClusterRecord:
+    assert isinstance(cluster.state, ClusterState)
+    return ClusterRecord(name, replace(cluster.state, cluster_id=name))
 
 
 def test_the_worst_cluster_is_first_and_one_that_is_being_patched_is_not() -> None:
-    nonsense = Read("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
+    nonsense = ClusterRecord("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
     reads = (
         named("a-well", of()),
         named("b-patched", SERVED["a reboot in a pause"][0]),
@@ -355,16 +357,16 @@ def test_the_worst_cluster_is_first_and_one_that_is_being_patched_is_not() -> No
         named("d-down", DOWN["it is disabled"][0]),
         nonsense,
     )
-    fleet = JUDGE.fleet(Clusters({read.cluster_id: read for read in reads}))
+    fleet = JUDGE.check_fleet(Clusters({read.cluster_id: read for read in reads}))
     assert [c.cluster_id[0] for c in fleet.clusters] == [*"decba"]
-    assert fleet.clusters[1].sentence.startswith("The state of e-odd cannot be read. Reason: Type")
+    assert fleet.clusters[1].message.startswith("The state of e-odd cannot be read. Reason: Type")
 
 
 def test_where_the_time_is_over_it_says_how_many_were_not_read() -> None:
     clock = iter(range(NOW, NOW + 10**6, 1_500))
     reader = Clusters({f"c{number}": named(f"c{number}", of()) for number in range(9)})
-    fleet = Judge(POLICY, lambda: next(clock)).fleet(reader)
-    assert 0 < fleet.unread == 9 - len(fleet.clusters) < 9
+    fleet = HealthChecker(POLICY, lambda: next(clock)).check_fleet(reader)
+    assert 0 < fleet.unread_count == 9 - len(fleet.clusters) < 9
 
 
 PARTS = (*'<>"“”`\\\n\x1b@:/.&;#[]() ', "https", "www", "evil", "com", "!channel", "eip-arbiter")
@@ -374,11 +376,11 @@ PARTS = (*'<>"“”`\\\n\x1b@:/.&;#[]() ', "https", "www", "evil", "com", "!cha
 def test_quoted_text_is_no_link_no_mention_no_command_and_cannot_leave_its_quotes(
     text: str,
 ) -> None:
-    inner = quoted(text).removeprefix("“").removesuffix("”")
+    inner = quote_untrusted(text).removeprefix("“").removesuffix("”")
     assert inner.isprintable()
     assert not re.search(r'[<>"“”`\\]|://|\w\.[a-z]{2}|\]\(|(?<!\w)@\w|eip-arbiter |&#?\w+;', inner)
 
 
 @pytest.mark.parametrize("text", ["/data is full", "[/data] is 99.5 % full", "unit nginx.service"])
 def test_what_a_health_check_says_stays_readable(text: str) -> None:
-    assert quoted(text) == f"“{text}”"
+    assert quote_untrusted(text) == f"“{text}”"

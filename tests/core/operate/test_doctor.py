@@ -143,7 +143,7 @@ class TestWithoutEc2:
             aws_secret_access_key="nothing",
             config=EC2_CONFIG,
         )
-        answer = replace(inspection, looks=Ec2(nowhere)).doctor({"cluster": cluster.id})
+        answer = replace(inspection, ec2=Ec2(nowhere)).doctor({"cluster": cluster.id})
         assert answer["sentence"] == "EC2 did not answer all questions: EndpointConnectionError."
 
     def test_no_call_begins_that_could_outlast_the_function(

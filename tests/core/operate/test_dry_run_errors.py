@@ -14,10 +14,10 @@ from core.harness import Cluster
 from core.local import Local, client
 from core.watch.watched import Watched
 from eip_arbiter.aws.clients import EC2_CONFIG
-from eip_arbiter.aws.ec2_address import Ec2Addresses
+from eip_arbiter.aws.ec2_address import ElasticIpProvider
 from eip_arbiter.operate.requests import RefusedError
-from eip_arbiter.ports import MoveFailedError
-from eip_contract.answer import DENIED, Answer
+from eip_arbiter.ports import Ec2Error
+from eip_contract.answer import EC2_DENIED, Reply
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -62,7 +62,7 @@ def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
     with pytest.raises(RefusedError, match="UnauthorizedOperation"):
         local.order(cluster, force=True)
-    assert cluster.address.order is None
+    assert cluster.address.request is None
 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
@@ -85,7 +85,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     local.hear(claim)
     local.hear(cluster.stands_by("n1", claim=1))
     denied = replace(
-        cluster.address, answers={cluster.instance("n1"): Answer(DENIED, 2**40, 1, local.now_ms)}
+        cluster.address, replies={cluster.instance("n1"): Reply(EC2_DENIED, 2**40, 1, local.now_ms)}
     )
     assert denied.is_denied
     local.arbiter.store.commit(cluster.snapshot, denied, ())
@@ -93,7 +93,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
 
     assert watched.look(0.1)["clusters"] == 1
 
-    assert cluster.address.answers[cluster.instance("n1")].reason == DENIED
+    assert cluster.address.replies[cluster.instance("n1")].reason == EC2_DENIED
 
 
 @pytest.mark.parametrize(
@@ -112,6 +112,6 @@ def test_unreadable_response_to_a_dry_run_is_inconclusive(
     ec2 = client(aws, "ec2", EC2_CONFIG)
     response = AWSResponse("", status, HTTPHeaders(), SimpleNamespace(stream=lambda: [body]))
     ec2.meta.events.register("before-send", lambda **_: response)
-    with pytest.raises(MoveFailedError) as error:
-        Ec2Addresses(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
+    with pytest.raises(Ec2Error) as error:
+        ElasticIpProvider(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
     assert not error.value.is_permanent

@@ -10,9 +10,9 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import writable
-from eip_arbiter.arbitrate.narrating import moment
-from eip_arbiter.fleet.times import clock
-from eip_arbiter.looks import Ec2Word, Seen
+from eip_arbiter.arbitrate.narrating import format_timestamp
+from eip_arbiter.fleet.times import format_time
+from eip_arbiter.looks import CheckResult, Ec2Findings
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
 
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.long
 
 
 def test_a_moment_is_utc_to_the_millisecond() -> None:
-    assert moment(1_795_352_400_041) == "2026-11-22T13:00:00.041Z"
+    assert format_timestamp(1_795_352_400_041) == "2026-11-22T13:00:00.041Z"
 
 
 class TestHistory:
@@ -34,7 +34,7 @@ class TestHistory:
         followed, moved, accepted, first = answer["lines"]
         assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "note", 1)
         at_ms = int(datetime.fromisoformat(followed["at"]).timestamp()) * 1000
-        assert answer["sentence"] == f"{clock(at_ms)}: {followed['sentence']}"
+        assert answer["sentence"] == f"{format_time(at_ms)}: {followed['sentence']}"
         assert (followed["rule"], followed["kind"], followed["term"]) == ("R020", "note", 2)
         assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
         assert moved["sentence"] == (
@@ -136,8 +136,10 @@ class TestPlan:
         local.settle_on_n1(cluster)
         local.hear(cluster.stands_by("n2"))
         why = "n2 would be refused by EC2: a dry run gave UnauthorizedOperation"
-        word = Ec2Word(local.now_ms, refusals={cluster.instance("n2"): "UnauthorizedOperation"})
-        writable(inspection.reader).keep_seen(cluster.id, Seen({"eip": word}))
+        word = Ec2Findings(
+            local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}
+        )
+        writable(inspection.reader).save_check(cluster.id, CheckResult({"eip": word}))
         address = self.plan(inspection, cluster)
         assert (address["to"], address["why_not"]) == ("n2", [why])
         assert f"moves to n2, but {why}; " in address["sentence"]

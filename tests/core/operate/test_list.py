@@ -12,9 +12,9 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.assembly import now_ms
 from eip_arbiter.aws import dynamodb_fleet
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.fleet.clusters import Judge
+from eip_arbiter.fleet.clusters import HealthChecker
 from eip_arbiter.operate.inspecting import USUAL_CLUSTERS
 
 from lab.embedded.cloud import EmbeddedAws
@@ -56,10 +56,10 @@ def listed(cluster: Cluster, **request: Any) -> dict[str, Any]:
 def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
     with fleet(settled, NAMES, {"c123": nobody}):
         answer = listed(settled)
-        reader = DynamoDbFleet(local.dynamodb, settled.table_name)
+        reader = DynamoDbFleetStore(local.dynamodb, settled.table_name)
         # A busy machine may have the client repeat a call, which is counted once here.
         local.calls.made.clear()
-        Judge(local.arbiter.policy, now_ms).fleet(reader)
+        HealthChecker(local.arbiter.policy, now_ms).check_fleet(reader)
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert len(answer["clusters"]) == USUAL_CLUSTERS
     assert answer["left_out"] == len(NAMES) - USUAL_CLUSTERS
@@ -74,7 +74,7 @@ def test_what_cannot_be_read_or_understood_is_critical_and_says_why(settled: Clu
     ill = {"b": without_nodes, "c": absurd}
     with fleet(settled, ["a", "b", "c"], ill):
         memory = DynamoDbMemory(settled.aws.client("dynamodb", "lab"), settled.table_name)
-        memory.keep_clusters(frozenset({"a", "b", "c", "d"}))
+        memory.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
         answer = listed(settled)
     said = {c["cluster"]: (c["state"], c["needs"][:1]) for c in answer["clusters"]}
     assert said == {
@@ -113,11 +113,11 @@ def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     monkeypatch.setattr(dynamodb_fleet, "PAUSE_SECONDS", 0)
     throttled: Any = Throttled(local.dynamodb, times=1)
     with fleet(settled, ["a", "b"]):
-        reads = list(DynamoDbFleet(throttled, settled.table_name).read(["a", "b"]))
+        reads = list(DynamoDbFleetStore(throttled, settled.table_name).read_clusters(["a", "b"]))
     assert throttled.asked == [4, 4, 1]
     first, last = reads
-    assert first.snapshot is not None
-    assert (last.snapshot, last.why) == (
+    assert first.state is not None
+    assert (last.state, last.error) == (
         None,
         "DynamoDB left it out 3 times: the table is throttled",
     )

@@ -113,7 +113,7 @@ def test_the_address_follows_when_pacemaker_has_moved_the_resource(
 ) -> None:
     local.switch_over(web)
     assert (web.world.holder(), web.address.rule, web.address.term) == ("n2", "R020", 2)
-    assert web.address.order is None
+    assert web.address.request is None
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
@@ -126,7 +126,7 @@ def test_force_overcomes_standby_and_no_more(web: Cluster, local: Local, dry_run
     with pytest.raises(RefusedError, match="n2 is in standby; `force`"):
         local.order(web, dry_run=dry_run)
     local.order(web, force=True, dry_run=dry_run)
-    assert (web.address.order is None) == dry_run
+    assert (web.address.request is None) == dry_run
 
 
 def test_refuses_a_target_that_was_lost_and_has_not_answered_since(
@@ -160,7 +160,7 @@ class TestRequestIds:
             local.order(web, target, request_id=request_id)
         assert web.item() == before
         local.order(web, request_id="ops-0")
-        assert web.address.order is not None, "an older id is a new order's"
+        assert web.address.request is not None, "an older id is a new order's"
 
     @pytest.mark.parametrize("first", [Local.order, Local.switch_over], ids=["stands", "ended"])
     def test_one_repeats_only_the_same_order(self, web: Cluster, local: Local, first: Any) -> None:
@@ -181,12 +181,12 @@ def test_cancel_ends_only_the_order_that_is_meant(web: Cluster, local: Local) ->
     local.order(web)
     assert "no order stands" in refused(web.operate("cancel")), "its id does not give it again"
     local.order(web, request_id="ops-2")
-    assert web.address.order is not None
+    assert web.address.request is not None
 
 
 class TestAGroup:
     def standing(self, group: Cluster) -> list[str]:
-        return [a.order.id for a in group.snapshot.addresses.values() if a.order]
+        return [a.request.id for a in group.snapshot.addresses.values() if a.request]
 
     def test_has_one_order_whichever_address_is_named(self, group: Cluster, local: Local) -> None:
         local.order(group, resource="eip")

@@ -11,8 +11,8 @@ from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.outcomes import Outcomes
-from eip_contract.report import NodeReport, OrderProgress
+from eip_arbiter.operate.outcomes import RequestWaiter
+from eip_contract.report import NodeReport, RequestProgress
 
 pytestmark = pytest.mark.long
 
@@ -33,7 +33,7 @@ def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
             if coming:
                 local.hear(coming.pop(0), after_seconds=0)
 
-        wait = Outcomes(local.arbiter, inspection.reader, sleep).wait
+        wait = RequestWaiter(local.arbiter, inspection.reader, sleep).wait
         return "{outcome}: {sentence}".format(**operate(local.arbiter, request, "ops-1", wait=wait))
 
     return invoke
@@ -54,9 +54,9 @@ def test_who_serves_and_the_same_when_asked_again(cluster: Cluster, ask: Ask) ->
     ],
 )
 def test_what_the_target_says(cluster: Cluster, ask: Ask, state: str, said: str) -> None:
-    assert ask(cluster.stands_by("n2", order=OrderProgress("ops-1", state, "a ban"))).startswith(
-        said
-    )
+    assert ask(
+        cluster.stands_by("n2", request=RequestProgress("ops-1", state, "a ban"))
+    ).startswith(said)
 
 
 def test_while_all_nodes_are_silent(ask: Ask, local: Local) -> None:
@@ -92,5 +92,5 @@ def test_an_address_that_tags_rename_meanwhile(
     cluster: Cluster, local: Local, ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     renamed = replace(cluster.snapshot, addresses={})
-    monkeypatch.setattr(type(local.arbiter), "follow", lambda *_: renamed)
+    monkeypatch.setattr(type(local.arbiter), "reconcile_after_command", lambda *_: renamed)
     assert ask().endswith("eip has no address")

@@ -18,7 +18,7 @@ BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
 BANNED = {
     "could_run": False,
     "next_node": "",
-    "why_not": BAN,
+    "reason": BAN,
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 UNASKED = {"could_run": None, "next_node": None}

@@ -6,7 +6,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, rules
-from eip_arbiter.arbitrate.narrating import moment
+from eip_arbiter.arbitrate.narrating import format_timestamp
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.requests import RefusedError
 
@@ -51,12 +51,14 @@ def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Loca
     with pytest.raises(RefusedError) as refused:
         local.operate({**pause, "minutes": 1})
     assert str(refused.value) == (
-        f"{cluster.id} is paused until {moment(long['until_ms'])} already, which is longer; "
+        f"{cluster.id} is paused until {format_timestamp(long['until_ms'])} already, which is longer; "
         "`resume` ends it"
     )
     assert cluster.table() == before
     longer = local.operate({**pause, "minutes": 180})
-    assert longer["sentence"].endswith(f"; it was paused until {moment(long['until_ms'])} before")
+    assert longer["sentence"].endswith(
+        f"; it was paused until {format_timestamp(long['until_ms'])} before"
+    )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
     local.operate({"verb": "resume", "cluster": cluster.id})
     assert "before" not in local.operate({**pause, "minutes": 1})["sentence"]
@@ -95,4 +97,4 @@ def test_a_pause_says_who_and_status_has_what_it_replaced(
     status = local.operate({"verb": "status", "cluster": cluster.id})
     assert (status["paused_until"], status["paused_by"], status["pause_replaced"]) == (None,) * 3
     local.operate({**pause, "minutes": 1})
-    assert (cluster.snapshot.paused_by, cluster.snapshot.pause_replaced) == ("", "")
+    assert (cluster.snapshot.paused_by, cluster.snapshot.replaced_pause) == ("", "")

@@ -12,8 +12,8 @@ from core.harness import Cluster
 from core.local import Local
 from core.observed import refused
 from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.requests import RefusedError, known_address
-from eip_contract.fields import shown
+from eip_arbiter.operate.requests import RefusedError, find_address
+from eip_contract.fields import format_untrusted
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -35,10 +35,10 @@ def test_without_a_resource_the_only_address_is_meant_or_that_of_eip(
 ) -> None:
     known = replace(snapshot(), addresses={name: address(resource=name) for name in has})
     if meant:
-        assert known_address(known, "").resource == meant
+        assert find_address(known, "").resource == meant
         return
     with pytest.raises(RefusedError, match="web has no address for 'eip'; it has vip, web-ip"):
-        known_address(known, "")
+        find_address(known, "")
 
 
 def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) -> None:
@@ -207,5 +207,5 @@ class TestPauseUntil:
         request = {"verb": "pause", "cluster": cluster.id, "until": until}
         with pytest.raises(RefusedError) as refusal:
             operate(local.arbiter, request, "request-1")
-        assert str(refusal.value) == f"until is {shown(until)}{why}"
+        assert str(refusal.value) == f"until is {format_untrusted(until)}{why}"
         assert cluster.snapshot.paused_until_ms == 0

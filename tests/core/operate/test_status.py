@@ -6,7 +6,7 @@ from datetime import datetime
 
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.narrating import moment
+from eip_arbiter.arbitrate.narrating import format_timestamp
 from eip_arbiter.operate.orders import ORDER_MS
 
 from lab.embedded.cloud import EmbeddedAws
@@ -59,8 +59,8 @@ def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -
         "id": "ops-1",
         "target": "n2",
         "force": False,
-        "issued": moment(issued_ms),
-        "until": moment(issued_ms + ORDER_MS),
+        "issued": format_timestamp(issued_ms),
+        "until": format_timestamp(issued_ms + ORDER_MS),
     }
     assert datetime.fromisoformat(address["order"]["until"]).tzinfo is not None
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from core.harness import Cluster
-from eip_arbiter.arbitrate.narrating import EVERY_RESOURCE
+from eip_arbiter.arbitrate.narrating import ALL_RESOURCES
 
 pytestmark = pytest.mark.long
 
@@ -34,7 +34,7 @@ def test_a_pause_and_its_end_are_told(cluster: Cluster, author: dict[str, str], 
     answer = cluster.operate("pause", minutes=5, **author)
     line = newest(cluster)
     assert (line["kind"], line["rule"]) == ("note", "pause")
-    assert (line["resource"], line["term"]) == (EVERY_RESOURCE, 0)
+    assert (line["resource"], line["term"]) == (ALL_RESOURCES, 0)
     assert line["sentence"] == f"{answer['sentence']}{said}"
     answer = cluster.operate("resume", **author)
     line = newest(cluster)
@@ -81,7 +81,7 @@ def test_a_failover_to_the_holder_withdraws_an_order_that_stands(cluster: Cluste
     cluster.settle_on_n1()
     cluster.operate("switchover", holder="n1", target="n2", request_id="ops-1")
     answer = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
-    assert (answer["outcome"], cluster.address.order) == ("moved", None)
+    assert (answer["outcome"], cluster.address.request) == ("moved", None)
 
 
 def test_what_changes_nothing_is_not_told(cluster: Cluster) -> None:

@@ -12,8 +12,8 @@ from core.watch.watched import CALM, Forgetful, Watched
 from eip_arbiter.aws.dynamodb_fleet import CLUSTERS_PER_READ
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Ec2Word, Episode, Seen
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.looks import AlertState, CheckResult, Ec2Findings
+from eip_arbiter.ports import Ec2Error
 from eip_arbiter.problem import Problem
 
 from lab.embedded.cloud import EmbeddedAws
@@ -74,7 +74,7 @@ class TestReadiness:
         before = watched.cluster.item()
         assert watched.look(1) == {"clusters": 1, "not_ready": 0}
         assert watched.gauges == [CALM]
-        assert watched.seen == Seen()
+        assert watched.seen == CheckResult()
         assert watched.cluster.item() == before
         assert watched.heard.said == []
 
@@ -96,7 +96,7 @@ class TestReadiness:
         watched.local.wait(3_600)
         watched.calm()
         watched.look(1)
-        assert watched.seen == Seen()
+        assert watched.seen == CheckResult()
 
     def test_what_ec2_would_refuse_is_found_before_it_is_needed(
         self, aws: EmbeddedAws, watched: Watched
@@ -126,7 +126,7 @@ class TestReadiness:
         watched.calm(failing=("disk full",))
         watched.look(1)
         word = watched.seen.ec2["eip"]
-        assert word.refusals == asked.refusals
+        assert word.dry_run_errors == asked.dry_run_errors
         fault.clear()
         watched.calm()
         watched.look(1)
@@ -197,15 +197,15 @@ class TestWhileAwsFails:
     def test_what_the_bus_did_not_take_is_told_by_the_next_look_even_without_its_mail(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
-        arbiter = replace(watched.local.arbiter, announcer=watched.local.announcer(aws))
+        arbiter = replace(watched.local.arbiter, notifier=watched.local.announcer(aws))
         watched.watch = replace(watched.watch, arbiter=arbiter)
         aws.faults.set("error", principal="local", operation="PutEvents", status=400)
         watched.look()
-        assert not any(each.told for each in watched.seen.episodes.values())
+        assert not any(each.notified_severity for each in watched.seen.alerts.values())
         aws.faults.clear()
         aws.faults.set("error", principal="local", operation="Publish", status=400)
         watched.look()
-        assert watched.seen.episodes[f"{watched.cluster.id}/eip/down"].told == "down"
+        assert watched.seen.alerts[f"{watched.cluster.id}/eip/down"].notified_severity == "down"
 
     def test_people_hear_of_an_outage_while_ec2_does_not_answer(
         self, aws: EmbeddedAws, watched: Watched
@@ -213,7 +213,7 @@ class TestWhileAwsFails:
         watched.calm()
         watched.look(1)
         aws.faults.set("error", principal="local", service="ec2", status=400)
-        with pytest.raises(MoveFailedError):
+        with pytest.raises(Ec2Error):
             watched.look()
         assert [each.detail["severity"] for each in watched.heard.said] == ["down"]
         assert watched.gauges[-1] == {**CALM, "Down": 1, "Unchecked": 1}
@@ -221,8 +221,8 @@ class TestWhileAwsFails:
     def test_after_an_outage_of_its_own_the_arbiter_says_so_and_blames_no_node(
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(Forgetful, "ran", DynamoDbMemory.ran)
-        watched.watch.memory.ran(watched.local.now_ms)
+        monkeypatch.setattr(Forgetful, "record_run", DynamoDbMemory.record_run)
+        watched.watch.fleet_store.record_run(watched.local.now_ms)
         watched.look(240)
         assert watched.heard.said == []
         (line,) = watched.cluster.history("note")
@@ -258,18 +258,18 @@ class TestWithoutReports:
 
 
 def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
-    word = Ec2Word(3, "c", refusals={"i-0aaaaaaaaaaaaaaa1": "d"})
-    problem = Problem("web", "eip", "down", "down", "“a”", request={"verb": "resume"})
-    seen = Seen({"eip": word}, ("b",), {problem.key: Episode(problem, 1, "down", 2, 3)})
+    word = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
+    problem = Problem("web", "eip", "down", "down", "“a”", remediation={"verb": "resume"})
+    seen = CheckResult({"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "down", 2, 3)})
     memory = DynamoDbMemory(watched.local.dynamodb, watched.cluster.table_name)
-    memory.keep_seen(watched.cluster.id, seen)
-    assert memory.seen(watched.cluster.id) == seen
-    memory.silence(watched.cluster.id, {"a": 5, "b": 6})
-    memory.silence(watched.cluster.id, {"a": 0})
-    memory.keep_seen(watched.cluster.id, seen)
-    assert memory.seen(watched.cluster.id) == replace(seen, silences={"b": 6})
-    assert memory.seen("nobody") == Seen()
-    known = memory.clusters()
-    memory.keep_clusters(known | {"a", "b"})
-    assert memory.clusters() == known | {"a", "b"}
-    memory.keep_clusters(known)
+    memory.save_check(watched.cluster.id, seen)
+    assert memory.read_last_check(watched.cluster.id) == seen
+    memory.save_silences(watched.cluster.id, {"a": 5, "b": 6})
+    memory.save_silences(watched.cluster.id, {"a": 0})
+    memory.save_check(watched.cluster.id, seen)
+    assert memory.read_last_check(watched.cluster.id) == replace(seen, silences={"b": 6})
+    assert memory.read_last_check("nobody") == CheckResult()
+    known = memory.list_cluster_ids()
+    memory.save_cluster_ids(known | {"a", "b"})
+    assert memory.list_cluster_ids() == known | {"a", "b"}
+    memory.save_cluster_ids(known)

@@ -10,11 +10,11 @@ from builders import NOW, POLICY, address, snapshot
 from core.watch.watched import OnlyOne, Watched
 from eip_arbiter.aws import dynamodb_watch
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Ec2Word
-from eip_arbiter.ports import FailureKind, MoveFailedError
-from eip_arbiter.watch.rehearsing import PER_MINUTE, Rehearsals
+from eip_arbiter.looks import Ec2Findings
+from eip_arbiter.ports import Ec2Error, FailureKind
+from eip_arbiter.watch.rehearsing import DRY_RUNS_PER_MINUTE, DryRunBudget
 from eip_arbiter.watch.watching import DRY_MS, IN_TURN, STUCK_MS, _in_turn, _is_moving
 
 from lab.embedded.cloud import EmbeddedAws
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.long
 
 def test_a_cluster_of_another_stack_is_left_alone(watched: Watched, new_cluster: Any) -> None:
     other = new_cluster()
-    watched.watch = replace(watched.watch, preflight=OnlyOne(watched.local.ec2, other.id))
+    watched.watch = replace(watched.watch, ec2=OnlyOne(watched.local.ec2, other.id))
     assert watched.look(1) == {"clusters": 0, "not_ready": 0}
 
 
@@ -58,7 +58,7 @@ class Ec2:
     def dry_run(self, *_place: str) -> str | None:
         self.asked += 1
         if self.code == "RequestLimitExceeded":
-            raise MoveFailedError(self.code, "throttled", FailureKind.THROTTLED)
+            raise Ec2Error(self.code, "throttled", FailureKind.THROTTLED)
         return self.code
 
 
@@ -68,14 +68,16 @@ def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
     watched.calm()
     snapshot = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
-    case = Case(snapshot, snapshot.addresses["eip"], policy, now)
-    found, refusing = watched.watch.preflight.surveyed(), Rehearsals(cast("Any", Ec2()))
-    word = refusing.look(case, found, None)
-    assert word == Ec2Word(now, refusals={watched.cluster.instance("n2"): "UnauthorizedOperation"})
-    assert refusing.left == PER_MINUTE - 1
-    throttled = Rehearsals(cast("Any", Ec2("RequestLimitExceeded")))
+    case = RuleContext(snapshot, snapshot.addresses["eip"], policy, now)
+    found, refusing = watched.watch.ec2.scan_tags(), DryRunBudget(cast("Any", Ec2()))
+    word = refusing.check_address(case, found, None)
+    assert word == Ec2Findings(
+        now, dry_run_errors={watched.cluster.instance("n2"): "UnauthorizedOperation"}
+    )
+    assert refusing.remaining == DRY_RUNS_PER_MINUTE - 1
+    throttled = DryRunBudget(cast("Any", Ec2("RequestLimitExceeded")))
     for _ in range(2):
-        assert throttled.look(case, found, word) == word
+        assert throttled.check_address(case, found, word) == word
     assert throttled.ec2.asked == 1  # type: ignore[attr-defined]
 
 
@@ -83,16 +85,16 @@ def test_no_dry_run_begins_late_in_a_run_since_one_may_take_seconds(
     watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     watched.calm()
-    ec2, instances = Ec2(), watched.watch.preflight.instances
+    ec2, instances = Ec2(), watched.watch.ec2.describe_tagged_nodes
 
     def slowly() -> Any:
         watched.local.now_ms += DRY_MS
         watched.calm()
         return instances()
 
-    monkeypatch.setattr(watched.watch.preflight, "dry_run", ec2.dry_run)
+    monkeypatch.setattr(watched.watch.ec2, "dry_run", ec2.dry_run)
     watched.look(1)
-    monkeypatch.setattr(watched.watch.preflight, "instances", slowly)
+    monkeypatch.setattr(watched.watch.ec2, "describe_tagged_nodes", slowly)
     assert (watched.look(1)["clusters"], ec2.asked) == (1, 1)
 
 
@@ -103,9 +105,9 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
     memory = DynamoDbMemory(watched.local.dynamodb, table)
     monkeypatch.setattr(dynamodb_watch, "IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
-    memory.keep_clusters(ids)
-    assert memory.clusters() == ids
-    watched.watch.memory.keep_clusters(ids)
+    memory.save_cluster_ids(ids)
+    assert memory.list_cluster_ids() == ids
+    watched.watch.fleet_store.save_cluster_ids(ids)
     watched.local.calls.made.clear()
     assert watched.look(1)["clusters"] == 1
     reads = [call for call in watched.local.calls.made if call.endswith("GetItem")]
@@ -127,7 +129,7 @@ def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
     watched.local.dynamodb.put_item(TableName=watched.cluster.table_name, Item=broken)
-    watched.watch.memory.keep_clusters(frozenset({"0-broken", watched.cluster.id}))
+    watched.watch.fleet_store.save_cluster_ids(frozenset({"0-broken", watched.cluster.id}))
     with pytest.raises(KeyError):
         watched.look()
     assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}

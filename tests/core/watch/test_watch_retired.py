@@ -50,7 +50,7 @@ def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forg
     assert untagged.look(HOUR) == {"clusters": 1, "not_ready": 0}
     assert untagged.heard.kinds == ["Problem Began", "Problem Ended"]
     assert untagged.gauges[-1] == CALM
-    assert untagged.watch.memory.clusters() == frozenset()
+    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
     assert untagged.look() == {"clusters": 0, "not_ready": 0}
     assert untagged.gauges[-1] == CALM
 
@@ -59,10 +59,10 @@ def test_it_is_back_as_soon_as_its_address_is_tagged_again(
     aws: EmbeddedAws, untagged: Watched
 ) -> None:
     untagged.look(2 * HOUR)
-    assert untagged.watch.memory.clusters() == frozenset()
+    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
     set_tag(aws, untagged, there=True)
     assert untagged.look() == {"clusters": 1, "not_ready": 1}
-    assert untagged.watch.memory.clusters() == {untagged.cluster.id}
+    assert untagged.watch.fleet_store.list_cluster_ids() == {untagged.cluster.id}
 
 
 def test_an_address_whose_resource_was_deleted_is_retired_while_its_nodes_go_on(
@@ -71,7 +71,7 @@ def test_an_address_whose_resource_was_deleted_is_retired_while_its_nodes_go_on(
     untagged.look()
     without_the_resource(untagged)
     assert untagged.look(1)["not_ready"] == 0
-    assert untagged.watch.memory.clusters() == frozenset()
+    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
 
 
 def test_a_tag_that_was_lost_by_mistake_stays_an_alarm(untagged: Watched) -> None:
@@ -90,4 +90,4 @@ def test_a_tagged_address_is_never_retired(watched: Watched) -> None:
     watched.calm()
     without_the_resource(watched)
     assert watched.look(2 * HOUR)["not_ready"] == 1
-    assert watched.watch.memory.clusters() == {watched.cluster.id}
+    assert watched.watch.fleet_store.list_cluster_ids() == {watched.cluster.id}

@@ -12,7 +12,7 @@ from core.watch.watched import Watched
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.snapshot import Node, Phase
 from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.ports import MoveFailedError
+from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected, ResourceState
 
 from lab.embedded.cloud import EmbeddedAws
@@ -68,7 +68,7 @@ class TestANode:
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         before = watched.cluster.snapshot.nodes
-        monkeypatch.setattr(Ec2, "instances", lambda _self: {})
+        monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
         watched.look(1)
         assert watched.cluster.snapshot.nodes == before
         assert watched.local.calls.made.count("DescribeInstances") == len(before)
@@ -106,7 +106,10 @@ class TestANode:
         after = node(watched, "n2")
         assert (after.nofailover, after.priority) == (True, 7)
         assert after.private_ips == (*before.private_ips, floating)
-        assert (after.registered_for, after.report) == (before.registered_for, before.report)
+        assert (after.registered_incarnation, after.report) == (
+            before.registered_incarnation,
+            before.report,
+        )
         told = str(watched.local.told)
         watched.look(1)
         assert told.count("EC2 describes n2 anew") == 1
@@ -131,7 +134,7 @@ class TestANode:
         watched.local.hear(watched.cluster.report("n1", cause="release"))
         watched.local.crashes(2, lambda: watched.local.hear(watched.cluster.claims("n2", lost=())))
         aws.faults.set(mode, principal="local", operation="DescribeInstances")
-        with pytest.raises(MoveFailedError):
+        with pytest.raises(Ec2Error):
             watched.look()
         assert len(watched.cluster.snapshot.nodes) == 2
         assert (watched.cluster.address.phase, watched.cluster.world.holder()) == (
@@ -142,7 +145,7 @@ class TestANode:
     def test_that_could_not_be_asked_about_by_its_id_stays(
         self, aws: EmbeddedAws, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(Ec2, "instances", lambda _self: {})
+        monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
         aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
         watched.calm()
         watched.look(1)
@@ -175,8 +178,8 @@ class TestAnAddress:
     ) -> None:
         watched.look(1)
         tag(ec2, self.allocation(watched), CLUSTER_TAG, "another")
-        everything = Ec2(watched.local.ec2).surveyed()
-        monkeypatch.setattr(watched.watch.preflight, "surveyed", lambda: everything)
+        everything = Ec2(watched.local.ec2).scan_tags()
+        monkeypatch.setattr(watched.watch.ec2, "scan_tags", lambda: everything)
         watched.look(1)
         assert watched.cluster.snapshot.addresses == {}
         assert "is tagged for another cluster and leaves this one" in str(watched.local.told)
@@ -188,12 +191,14 @@ class TestAnAddress:
         fact = f"{watched.cluster.id} is at risk: it has no address."
         assert inspection.doctor({"cluster": watched.cluster.id})["sentence"].startswith(fact)
         watched.look(120)
-        assert watched.cluster.id in watched.watch.memory.clusters(), "while its nodes report"
+        assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (
+            "while its nodes report"
+        )
         watched.look(3_600)
         said = [each.detail for each in watched.heard.said]
         told = [each["sentence"] for each in said if each["cluster_id"] == watched.cluster.id]
         assert told == [fact, f"Resolved: {fact}"]
-        assert watched.cluster.id not in watched.watch.memory.clusters()
+        assert watched.cluster.id not in watched.watch.fleet_store.list_cluster_ids()
 
     def test_whose_tags_are_a_double_is_told_and_left_alone(
         self, aws: EmbeddedAws, ec2: Any, watched: Watched
@@ -261,7 +266,7 @@ def test_instances_are_read_page_by_page(
     monkeypatch.setattr("eip_arbiter.aws.ec2.INSTANCES_PER_PAGE", 5)
     others = [new_cluster() for _ in range(3)]
     watched.local.forget()
-    found = Ec2(watched.local.ec2).instances()
+    found = Ec2(watched.local.ec2).describe_tagged_nodes()
     assert watched.local.calls.made.count("DescribeInstances") > 1
     for cluster in (watched.cluster, *others):
         for name in ("n1", "n2"):

@@ -8,16 +8,16 @@ from typing import Any
 
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.announcing import HEARTBEAT, Announcement
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleet
+from eip_arbiter.arbitrate.announcing import HEARTBEAT, Notification
+from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.ec2_kinds import Kinds
 from eip_arbiter.fleet.clusters import FleetReader
 from eip_arbiter.handlers.reconciler import ReconcilerHandler
-from eip_arbiter.looks import Seen
-from eip_arbiter.ports import Surveyed
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.looks import CheckResult
+from eip_arbiter.ports import TagScan
+from eip_arbiter.watch.watching import Reconciler
 from lambda_context import FakeLambdaContext
 
 CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
@@ -27,18 +27,18 @@ class Heard:
     """An announcer that keeps what it is given, but for heartbeats."""
 
     def __init__(self) -> None:
-        self.said: list[Announcement] = []
+        self.said: list[Notification] = []
 
-    def announce(self, announcement: Announcement) -> None:
-        if announcement.kind != HEARTBEAT:
+    def enqueue(self, announcement: Notification) -> None:
+        if announcement.detail_type != HEARTBEAT:
             self.said.append(announcement)
 
-    def send(self) -> bool:
+    def flush(self) -> bool:
         return True
 
     @property
     def kinds(self) -> list[str]:
-        return [announcement.kind for announcement in self.said]
+        return [announcement.detail_type for announcement in self.said]
 
 
 class OnlyOne(Ec2):
@@ -49,24 +49,24 @@ class OnlyOne(Ec2):
         self._kinds = (kinds or self)._kinds  # noqa: SLF001 - of its own base class
         self._cluster_id = cluster_id
 
-    def surveyed(self, cluster_id: str | None = None) -> Surveyed:
-        found = super().surveyed(cluster_id)
+    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
+        found = super().scan_tags(cluster_id)
         mine = {c: tagged for c, tagged in found.clusters.items() if c == self._cluster_id}
         return replace(found, clusters=mine)
 
 
-class Forgetful(DynamoDbFleet):
+class Forgetful(DynamoDbFleetStore):
     """A memory that begins without any cluster, since the table has those of other tests."""
 
     kept: frozenset[str] = frozenset()
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         return self.kept
 
-    def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         self.kept = cluster_ids
 
-    def ran(self, at_ms: int) -> int:  # noqa: ARG002
+    def record_run(self, at_ms: int) -> int:  # noqa: ARG002
         """Tests let hours pass between two looks, and mean no outage by that."""
         return 0
 
@@ -78,11 +78,11 @@ class Watched:
         self.local, self.cluster = local, cluster
         self.heard = Heard()
         self.gauges: list[Mapping[str, float]] = []
-        local.arbiter = replace(local.arbiter, announcer=self.heard)
-        self.watch = Watch(
+        local.arbiter = replace(local.arbiter, notifier=self.heard)
+        self.watch = Reconciler(
             arbiter=local.arbiter,
-            preflight=OnlyOne(local.ec2, cluster.id),
-            memory=Forgetful(local.dynamodb, cluster.table_name),
+            ec2=OnlyOne(local.ec2, cluster.id),
+            fleet_store=Forgetful(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
         )
 
@@ -97,14 +97,14 @@ class Watched:
         self.local.hear(self.cluster.stands_by("n2", **of_n2))
 
     @property
-    def seen(self) -> Seen:
-        return self.watch.memory.seen(self.cluster.id)
+    def seen(self) -> CheckResult:
+        return self.watch.fleet_store.read_last_check(self.cluster.id)
 
     @property
     def problems(self) -> str:
         """The reasons of all that the last look found."""
-        episodes = self.seen.episodes.values()
-        return " ".join(each.problem.why for each in episodes if not each.gone_ms)
+        episodes = self.seen.alerts.values()
+        return " ".join(each.problem.details for each in episodes if not each.cleared_at_ms)
 
 
 def writable(memory: FleetReader) -> DynamoDbMemory:

@@ -9,10 +9,10 @@ from typing import Any
 
 from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
 from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.snapshot import HistoryEntry, Node, Order
-from eip_arbiter.fleet.clusters import Judge, Read
-from eip_arbiter.looks import Outside, Seen
-from eip_arbiter.widget.board import Board
+from eip_arbiter.decision.snapshot import FailoverRequest, HistoryEntry, Node
+from eip_arbiter.fleet.clusters import ClusterRecord, HealthChecker
+from eip_arbiter.looks import CheckResult, ProbeResult
+from eip_arbiter.widget.board import Dashboard
 from eip_contract.reason_code import ReasonCode
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
@@ -24,37 +24,37 @@ MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
 class Clusters:
     """Implements all that a `Board` reads from."""
 
-    reads: Mapping[str, Read]
+    reads: Mapping[str, ClusterRecord]
     lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
-    seen_outside: Mapping[str, Outside] = field(default_factory=dict)
+    seen_outside: Mapping[str, ProbeResult] = field(default_factory=dict)
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         return frozenset(self.reads)
 
-    def read(self, cluster_ids: Sequence[str]) -> list[Read]:
+    def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
         nowhere = "the table has no state of it"
-        return [self.reads.get(each, Read(each, why=nowhere)) for each in cluster_ids]
+        return [self.reads.get(each, ClusterRecord(each, error=nowhere)) for each in cluster_ids]
 
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return tuple(self.lines.get(cluster_id, ()))[:limit]
 
-    def seen(self, cluster_id: str) -> Seen:
-        return self.reads[cluster_id].seen
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        return self.reads[cluster_id].last_check
 
-    def outside(self) -> Mapping[str, Outside]:
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
         return self.seen_outside
 
-    def of(self, _instance_ids: Sequence[str]) -> Mapping[str, str]:
+    def get_zones(self, _instance_ids: Sequence[str]) -> Mapping[str, str]:
         return ZONES
 
 
-def board(clusters: Clusters) -> Board:
+def board(clusters: Clusters) -> Dashboard:
     """The shipped board over these."""
-    return Board(
+    return Dashboard(
         reader=clusters,
         zones=clusters,
-        judge=Judge(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
-        operate_arn=f"{ARN}-Operate",
+        checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
+        api_arn=f"{ARN}-Operate",
     )
 
 
@@ -68,14 +68,16 @@ def waits(number: int = 2, **changes: Any) -> Node:
     return standing_by(number, **{"for_ms": 3 * DAY_MS, "public_ips": (), **changes})
 
 
-def cluster(name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **changes: Any) -> Read:
+def cluster(
+    name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **changes: Any
+) -> ClusterRecord:
     """A cluster by its name; `at` are changes of its address, all others of the cluster."""
     number = sum(name.encode()) % 250
     where = {"changed_at_ms": NOW - 3 * DAY_MS, "public_ip": f"203.0.113.{number}", **(at or {})}
     made = snapshot(
         *(_showing(n, where["public_ip"]) for n in nodes or (runs(), waits())), at=address(**where)
     )
-    return Read(name, replace(made, cluster_id=name, **changes))
+    return ClusterRecord(name, replace(made, cluster_id=name, **changes))
 
 
 def _showing(node: Node, public_ip: Any) -> Node:
@@ -87,15 +89,17 @@ def _showing(node: Node, public_ip: Any) -> Node:
     )
 
 
-def ill() -> list[Read]:
+def ill() -> list[ClusterRecord]:
     """One cluster for each kind of trouble that people meet."""
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
-    order = Order("ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6)
+    order = FailoverRequest(
+        "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
+    )
     banned: dict[str, Any] = {
         "could_run": False,
         "next_node": "",
-        "why_not": "constraint cli-ban-eip keeps eip off",
+        "reason": "constraint cli-ban-eip keeps eip off",
         "reason_code": ReasonCode.BANNED_BY_COMMAND,
     }
     return [
@@ -103,7 +107,7 @@ def ill() -> list[Read]:
             "payments",
             runs(**lost),
             waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
-            at={"answers": refused(N2, NOW - 93_000)},
+            at={"replies": refused(N2, NOW - 93_000)},
         ),
         cluster(
             "mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",), **banned)
@@ -120,18 +124,18 @@ def ill() -> list[Read]:
             "chat",
             runs(),
             waits(),
-            at={"order": order},
+            at={"request": order},
         ),
     ]
 
 
-def well(count: int) -> list[Read]:
+def well(count: int) -> list[ClusterRecord]:
     """Calm clusters, named as people name them."""
     names = ("api", "auth", "billing", "build", "cache", "db", "dns", "files", "git", "ldap")
     return [cluster(f"{names[n % len(names)]}-{n // len(names) + 1:02d}") for n in range(count)]
 
 
-def fleet(*reads: Read, **more: Any) -> Clusters:
+def fleet(*reads: ClusterRecord, **more: Any) -> Clusters:
     return Clusters({read.cluster_id: read for read in reads}, **more)
 
 

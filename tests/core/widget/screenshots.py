@@ -49,7 +49,7 @@ def show(
 ) -> None:
     """Has the browser show a page of the dashboard as the local demo does."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
-    widget = cleaned(board(clusters).show(event, f"{ARN}-Widget"))
+    widget = cleaned(board(clusters).render(event, f"{ARN}-Widget"))
     visit = Visit("a-token", dark=theme == "dark")
     file = folder / "page.html"
     file.write_text(dashboard(widget, f"{ARN}-Widget", visit, playground, "a-nonce"))

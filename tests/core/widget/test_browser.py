@@ -20,7 +20,7 @@ import pytest
 from builders import node_report
 from core.widget.in_memory import fleet, ill, well
 from core.widget.screenshots import show
-from eip_contract.envelope import source_for
+from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException
 from selenium.webdriver import Chrome
@@ -199,7 +199,9 @@ def test_hostile_text_of_a_node_is_text_in_the_browser(browser: Chrome, tmp_path
             Entries=[
                 {
                     "EventBusName": aws.outputs["BusName"],
-                    "Source": source_for("aws", aws.region, aws.account_id, node.instance_id),
+                    "Source": build_event_source(
+                        "aws", aws.region, aws.account_id, node.instance_id
+                    ),
                     "DetailType": DETAIL_TYPE,
                     "Detail": json.dumps(detail),
                 }

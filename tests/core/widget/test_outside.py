@@ -11,7 +11,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.widget.board import Board
+from eip_arbiter.widget.board import Dashboard
 
 pytestmark = pytest.mark.long
 
@@ -41,8 +41,8 @@ def seen(
 
 
 @pytest.fixture
-def page(board: Board, cluster: Cluster) -> Callable[[], str]:
-    return lambda: board.show({"cluster": cluster.id}, "arn:of:the:widget")
+def page(board: Dashboard, cluster: Cluster) -> Callable[[], str]:
+    return lambda: board.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
 def test_the_page_has_the_probes_word(
@@ -87,7 +87,7 @@ def test_a_port_that_the_probe_no_longer_looks_at_says_nothing(
     for port, why, after_s in ((443, REFUSED, 0), (25, None, 0), (8443, None, 600)):
         looked = note({f"{cluster.public_ip}:{port}": why}, local.now_ms + after_s * 1000)
         local.dynamodb.update_item(TableName=cluster.table_name, **looked)
-    assert memory.outside()[cluster.public_ip].why == ""
+    assert memory.read_probe_results()[cluster.public_ip].error == ""
     looked = note({f"{cluster.public_ip}:25": REFUSED}, local.now_ms + 600_000)
     local.dynamodb.update_item(TableName=cluster.table_name, **looked)
-    assert memory.outside()[cluster.public_ip].why == REFUSED
+    assert memory.read_probe_results()[cluster.public_ip].error == REFUSED

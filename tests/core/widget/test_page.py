@@ -25,12 +25,12 @@ from core.widget.in_memory import (
 )
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.clusters import Read
-from eip_arbiter.ports import StoreUnansweredError
+from eip_arbiter.fleet.clusters import ClusterRecord
+from eip_arbiter.ports import StoreError
 from eip_arbiter.widget.overview import FEW, MOST_ROWS
 from eip_arbiter.widget.picture import labels as labels_of_nodes
 from eip_arbiter.widget.style import STYLE
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -46,7 +46,7 @@ LIGHT = 512_000
 def page(clusters: Clusters, wanted: str = "", **context: Any) -> Widget:
     """A page as CloudWatch shows it; nothing of it may get lost on the way."""
     event = {"widgetContext": context, **({"cluster": wanted} if wanted else {})}
-    shown = cleaned(board(clusters).show(event, f"{ARN}-Widget"))
+    shown = cleaned(board(clusters).render(event, f"{ARN}-Widget"))
     assert shown.removed == ()
     return shown
 
@@ -104,7 +104,7 @@ def test_the_fleet_begins_with_its_totals_and_the_worst() -> None:
 
 
 def test_what_is_ok_is_folded_away_only_where_there_is_much_of_it() -> None:
-    def folds(*reads: Read) -> list[bool]:
+    def folds(*reads: ClusterRecord) -> list[bool]:
         nodes = page(fleet(*reads)).root.walk()
         return ["open" in node.attributes for node in nodes if node.tag == "details"]
 
@@ -114,7 +114,7 @@ def test_what_is_ok_is_folded_away_only_where_there_is_much_of_it() -> None:
 
 
 def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_limit() -> None:
-    def long(number: int) -> Read:
+    def long(number: int) -> ClusterRecord:
         name = f"{number:05d}".rjust(64, "x")
         node = f"{number:03d}.{'n' * 60}"
         sick: dict[str, Any] = {"node_name": node, "failing": ("&" * 48,), "members": (node,)}
@@ -122,7 +122,7 @@ def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_l
 
     def weighs(count: int) -> int:
         many = board(fleet(*map(long, range(count))))
-        return len(json.dumps(many.show({}, f"{ARN}-Widget")).encode())
+        return len(json.dumps(many.render({}, f"{ARN}-Widget")).encode())
 
     assert weighs(300) < LIGHT
     assert weighs(MOST_ROWS + 100) < LAMBDAS_LIMIT / 4
@@ -133,10 +133,10 @@ def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_l
 
 def test_a_cluster_of_two_addresses_has_a_line_for_each() -> None:
     read = cluster("pair")
-    assert read.snapshot is not None
-    second = replace(address(), resource="db", public_ip="203.0.113.99", holder=N2)
-    both = {**read.snapshot.addresses, "db": second}
-    read = replace(read, snapshot=replace(read.snapshot, addresses=both))
+    assert read.state is not None
+    second = replace(address(), resource="db", ip="203.0.113.99", holder=N2)
+    both = {**read.state.addresses, "db": second}
+    read = replace(read, state=replace(read.state, addresses=both))
     both_lines = page(fleet(read, *well(1)))
     assert "203.0.113.99 (db)" in text(both_lines)
     assert labels(both_lines).count("pair") == 1
@@ -155,7 +155,7 @@ def test_a_refresh_of_the_dashboard_stays_on_the_page_that_is_open() -> None:
     fields = page(clusters, "mail").fields()
     assert "DOWN: nobody serves mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
-    html = board(clusters).show({**back, "widgetContext": {"forms": {"all": fields}}}, ARN)
+    html = board(clusters).render({**back, "widgetContext": {"forms": {"all": fields}}}, ARN)
     assert "5 clusters" in text(cleaned(html))
 
 
@@ -173,7 +173,7 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
         "wait_seconds": 0,
         "by": "a dashboard button",
     }
-    assert NAME.match(switchover["request_id"])
+    assert NAME_PATTERN.match(switchover["request_id"])
     assert question.startswith(
         "Switch over to n1? web is ok: n2 serves it, and a failover would work."
     )
@@ -257,7 +257,7 @@ def test_a_node_that_died_as_it_ran_the_service_does_not_count_as_a_second_copy(
 def test_a_table_that_does_not_answer_is_said_and_can_be_asked_again() -> None:
     class Silent(Clusters):
         def clusters(self) -> frozenset[str]:
-            raise StoreUnansweredError("DynamoDB did not answer")
+            raise StoreError("DynamoDB did not answer")
 
     shown = page(Silent({}))
     assert "The state of the clusters cannot be read DynamoDB did not answer" in text(shown)
@@ -289,7 +289,7 @@ ANYTHING = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
     def tags(told: str) -> list[str]:
         line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "note", told, "", told)
-        nodes = runs(failing=(told,)), waits(failing=(told,), why_not=told)
+        nodes = runs(failing=(told,)), waits(failing=(told,), reason=told)
         read = cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=told)
         shown = page(fleet(read, lines={"web": (line,)}))
         assert told.strip() in text(shown)

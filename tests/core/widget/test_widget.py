@@ -12,9 +12,9 @@ from core.fleet.many import fleet
 from core.harness import Cluster
 from core.local import Local
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.looks import Ec2Word, Episode, Seen
+from eip_arbiter.looks import AlertState, CheckResult, Ec2Findings
 from eip_arbiter.problem import AT_RISK, Problem
-from eip_arbiter.widget.board import DESCRIPTION, Board
+from eip_arbiter.widget.board import DESCRIPTION, Dashboard
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.widget_page import ACTION, cleaned
@@ -39,8 +39,8 @@ def calm(cluster: Cluster) -> Cluster:
     return cluster
 
 
-def shown(board: Board, cluster: Cluster) -> str:
-    return board.show({"cluster": cluster.id}, "arn:of:the:widget")
+def shown(board: Dashboard, cluster: Cluster) -> str:
+    return board.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
 def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, calm: Cluster) -> None:
@@ -57,17 +57,19 @@ def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, cal
     assert all(zone in page for zone in zones)
 
 
-def test_the_page_of_300_clusters_is_seven_calls(calm: Cluster, local: Local, board: Board) -> None:
+def test_the_page_of_300_clusters_is_seven_calls(
+    calm: Cluster, local: Local, board: Dashboard
+) -> None:
     with fleet(calm, [f"c{number:03d}" for number in range(300)]):
         # A busy machine may have the client repeat a call, which is counted once here.
         local.calls.made.clear()
-        page = board.show({}, "arn:of:the:widget")
+        page = board.render({}, "arn:of:the:widget")
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert "300 clusters" in page
 
 
 def test_where_ec2_does_not_answer_only_the_zones_are_missing(
-    aws: EmbeddedAws, calm: Cluster, local: Local, board: Board
+    aws: EmbeddedAws, calm: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.hear(calm.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
@@ -106,7 +108,7 @@ def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
 
 
 def test_there_is_a_button_for_a_fit_node_only(
-    cluster: Cluster, local: Local, board: Board
+    cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
@@ -145,7 +147,7 @@ def test_without_a_parameter_it_shows_what_the_watch_has_seen(calm: Cluster) -> 
 
 
 def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
-    cluster: Cluster, local: Local, board: Board
+    cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", for_ms=0))
@@ -160,16 +162,16 @@ def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
 
 
 def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
-    cluster: Cluster, local: Local, board: Board
+    cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2"))
     n2 = cluster.instance("n2")
-    word = Ec2Word(local.now_ms, refusals={n2: "UnauthorizedOperation"})
+    word = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
     known = Problem(cluster.id, n2, "node", AT_RISK, "", since_ms=local.now_ms - 300_000)
     memory = DynamoDbMemory(local.dynamodb, cluster.table_name)
-    memory.keep_seen(cluster.id, Seen({"eip": word}, episodes={known.key: Episode(known)}))
+    memory.save_check(cluster.id, CheckResult({"eip": word}, alerts={known.key: AlertState(known)}))
     page = shown(board, cluster)
     assert 'n2 cannot take over.</b><span class="dim"> For 5 min.<' in page
     assert "n2 would be refused by EC2: a dry run gave UnauthorizedOperation." in page

@@ -38,7 +38,7 @@
   but: {addresses.eip.order.target: n1}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: served by n1 after 1.0 s"
 
 - name: the-target-of-an-order-still-starts
@@ -58,7 +58,7 @@
   but: {nodes.n2.pacemaker: standby}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: n2 is in standby"
 
 - name: forced-order-to-a-node-in-standby
@@ -78,7 +78,7 @@
   but: {nodes.n2.nofailover: true}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: n2 is tagged nofailover"
 
 - name: order-to-a-silent-node
@@ -87,7 +87,7 @@
   but: {nodes.n2.heard: 30 s ago, addresses.eip.order.force: true}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: n2 stopped reporting 30 s ago"
 
 - name: order-that-is-not-read
@@ -96,7 +96,7 @@
   but: {addresses.eip.order.issued: 20 s ago}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: n2 has not read the order: `eip-agent doctor` there says why"
 
 - name: order-expires
@@ -105,7 +105,7 @@
   but: {addresses.eip.order.issued: 10 min ago, addresses.eip.order.until: 0 ms ago}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: n2 does not serve after 600 s"
 
 - name: order-to-an-instance-that-is-gone
@@ -114,5 +114,5 @@
   but: {addresses.eip.order.target: i-0000000000000dead}
   expect:
     rule: R020
-    kind: note
+    kind: update
     sentence: "order ops-1 ends: i-0000000000000dead is gone"

@@ -77,7 +77,7 @@
     eip: {holder: n2, found_on: n1, term: 8, phase: moving, granted: 30 s ago, deadline: 1 s ago}
   expect:
     rule: R031
-    kind: note
+    kind: update
     sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
 
 - name: both-nodes-stopped-before-the-move-finished

@@ -17,7 +17,7 @@
   narrowly_not: R060
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-instance-came-back
@@ -27,7 +27,7 @@
   narrowly_not: R060
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: word-of-ec2-about-an-earlier-life
@@ -39,7 +39,7 @@
   narrowly_not: R060
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-instance-goes-and-nobody-claims

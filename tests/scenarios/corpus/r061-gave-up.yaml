@@ -63,7 +63,7 @@
   narrowly_not: R061
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: release-without-a-claim

@@ -70,7 +70,7 @@
   narrowly_not: R070
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-that-answered-fell-silent
@@ -95,7 +95,7 @@
   narrowly_not: R070
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: nobody-claims-from-a-dead-holder
@@ -216,7 +216,7 @@
   narrowly_not: R070
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: isolated-node-that-the-holder-never-saw-come

@@ -20,7 +20,7 @@
   narrowly_not: R071
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: quorum-of-two-nodes-proves-nothing
@@ -30,7 +30,7 @@
   narrowly_not: R071
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-whose-pacemaker-has-just-started
@@ -40,7 +40,7 @@
   narrowly_not: R071
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: active-node-has-rejoined-the-quorate-side
@@ -50,7 +50,7 @@
   narrowly_not: R071
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: quorum-device-decides-between-two-nodes

@@ -8,7 +8,7 @@
   addresses: {eip: {holder: n1}}
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: split-brain-noted-before
@@ -50,7 +50,7 @@
   narrowly_not: R999
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: one-sided-sight
@@ -64,7 +64,7 @@
   addresses: {eip: {holder: n1}}
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: claim-from-before-the-grant
@@ -88,7 +88,7 @@
   but: {nodes.n1.heard: 898 ms ago}
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n2 keeps 203.0.113.10 (eip): it answers, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
 
 - name: clock-went-back-a-little
@@ -99,7 +99,7 @@
   but: {nodes.n1.heard: in 2 s}
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-holder-s-agent-restarts
@@ -110,5 +110,5 @@
   but: {nodes.n1.incarnation: 2}
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

@@ -24,7 +24,7 @@
   narrowly_not: R073
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-group-moves-the-other-way
@@ -34,7 +34,7 @@
   narrowly_not: R073
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-other-half-is-not-in-use
@@ -44,5 +44,5 @@
   narrowly_not: R073
   expect:
     rule: R072
-    kind: note
+    kind: update
     sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

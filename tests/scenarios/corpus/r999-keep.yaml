@@ -39,7 +39,7 @@
   but: {addresses.eip.refused: {claimant: n2}}
   expect:
     rule: R999
-    kind: note
+    kind: update
     sentence: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
 
 - name: alarm-about-a-third-node

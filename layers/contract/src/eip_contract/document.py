@@ -10,14 +10,14 @@ import json
 import re
 from typing import Any
 
-MALFORMED = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError)
+PARSE_ERRORS = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError)
 """What code raises when it reads a document that has another shape than it expects."""
 
 _MOST_NESTED = 64
 _MARKS = re.compile(r'\\.|["\[\]{}]', re.DOTALL)
 
 
-def read_object(text: str | bytes) -> dict[str, Any]:
+def parse_json_object(text: str | bytes) -> dict[str, Any]:
     """The object that a text is.
 
     Raises:

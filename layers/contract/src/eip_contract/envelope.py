@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from eip_contract.document import read_object
-from eip_contract.fields import INSTANCE_ID, MAX_COUNTER, TEXT
+from eip_contract.document import parse_json_object
+from eip_contract.fields import INSTANCE_ID_PATTERN, MAX_COUNTER, TEXT_PATTERN
 from eip_contract.report import DETAIL_TYPE, NodeReport, ReportRejected, parse_report
 
 _LAST_MS_OF_A_SECOND = 999
@@ -44,11 +44,11 @@ class Envelope:
     which makes only its own word look older.
     """
 
-    said_at_ms: int
+    sent_at_ms: int
     report: NodeReport
 
 
-def source_for(partition: str, region: str, account: str, instance_id: str) -> str:
+def build_event_source(partition: str, region: str, account: str, instance_id: str) -> str:
     """The only `source` with which this instance's role may publish."""
     return f"{SOURCE_PREFIX}arn:{partition}:ec2:{region}:{account}:instance/{instance_id}"
 
@@ -71,7 +71,7 @@ def parse_envelope(event: Any) -> Envelope:
     if event.get("account") != match["account"]:
         raise ReportRejected("identity", "the event's source names an instance of another account")
     report = _own_report(event.get("detail"), match["instance"])
-    return Envelope(said_at_ms=_time_ms(event) + _LAST_MS_OF_A_SECOND, report=report)
+    return Envelope(sent_at_ms=_time_ms(event) + _LAST_MS_OF_A_SECOND, report=report)
 
 
 def is_url_request(event: Any) -> bool:
@@ -102,7 +102,7 @@ def parse_url_request(event: Mapping[str, Any], account: str) -> Envelope:
     at_ms = context.get("timeEpoch")
     if not isinstance(at_ms, int) or not 0 <= at_ms <= MAX_COUNTER:
         raise ReportRejected("malformed", "the request tells no time")
-    return Envelope(said_at_ms=at_ms, report=_own_report(_body(event), match["instance"]))
+    return Envelope(sent_at_ms=at_ms, report=_own_report(_body(event), match["instance"]))
 
 
 def _own_report(detail: Any, instance_id: str) -> NodeReport:
@@ -125,7 +125,7 @@ def _body(event: Mapping[str, Any]) -> dict[str, Any]:
     try:
         if event.get("isBase64Encoded") and isinstance(body, str):
             body = base64.b64decode(body, validate=True)
-        return read_object(body if isinstance(body, (str, bytes)) else "")
+        return parse_json_object(body if isinstance(body, (str, bytes)) else "")
     except (ValueError, binascii.Error) as error:
         raise ReportRejected("malformed", f"the request has no report: {error}"[:200]) from None
 
@@ -142,9 +142,9 @@ def parse_instance_state(event: Any) -> tuple[str, str, int]:
     detail = event.get("detail")
     instance_id = detail.get("instance-id") if isinstance(detail, dict) else None
     state = detail.get("state") if isinstance(detail, dict) else None
-    if not isinstance(instance_id, str) or not INSTANCE_ID.match(instance_id):
+    if not isinstance(instance_id, str) or not INSTANCE_ID_PATTERN.match(instance_id):
         raise ReportRejected("malformed", "the EC2 event names no instance")
-    if not isinstance(state, str) or not TEXT.match(state):
+    if not isinstance(state, str) or not TEXT_PATTERN.match(state):
         raise ReportRejected("malformed", "the EC2 event names no state")
     return instance_id, state, _time_ms(event)
 

@@ -11,7 +11,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from eip_contract.fields import INSTANCE_ID, IPV4, MAX_COUNTER, NAME, TEXT, Problems
+from eip_contract.fields import (
+    INSTANCE_ID_PATTERN,
+    IPV4_PATTERN,
+    MAX_COUNTER,
+    NAME_PATTERN,
+    TEXT_PATTERN,
+    Validator,
+)
 from eip_contract.reason_code import ReasonCode
 from eip_contract.vote import Ballot
 
@@ -35,14 +42,14 @@ CAUSES = (
 PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
 QUORUM_MODES = ("unknown", "two_node", "majority", "device")
 RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
-ORDER_STATES = ("seen", "moving", "done", "failed")
+REQUEST_STATES = ("seen", "moving", "done", "failed")
 
 MAX_NODES = 16
 MAX_PUBLIC_IPS = 16
 MAX_RESOURCES = 8
 MAX_PROPERTIES = 32  # of one object: room for what later versions add
 MAX_DURATION_MS = 10 * 365 * 86_400_000
-MIN_PROMISE_MS, MAX_PROMISE_MS = 100, 300_000
+MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
 
 
 class ReportRejected(ValueError):
@@ -83,7 +90,7 @@ class ResourceState:
     for_ms: int
     could_run: bool | None = None
     next_node: str | None = None
-    why_not: str = ""
+    reason: str = ""
     claim: int | None = None
     group: str = ""
     reason_code: ReasonCode | None = None
@@ -97,8 +104,8 @@ class ResourceState:
             raw["next_node"] = self.next_node
         if self.reason_code is not None:
             raw["reason_code"] = self.reason_code.value
-        if self.why_not:
-            raw["why_not"] = self.why_not
+        if self.reason:
+            raw["why_not"] = self.reason
         if self.claim is not None:
             raw["claim"] = self.claim
         if self.group:
@@ -107,7 +114,7 @@ class ResourceState:
 
 
 @dataclass(frozen=True)
-class Pacemaker:
+class PacemakerStatus:
     """This node in its own Pacemaker's eyes; `members` are Pacemaker node names."""
 
     state: str
@@ -118,7 +125,7 @@ class Pacemaker:
 
 
 @dataclass(frozen=True)
-class OrderProgress:
+class RequestProgress:
     """An operator's order to this node, and how far it has come here."""
 
     id: str
@@ -146,13 +153,13 @@ class NodeReport:
     observed_at_ms: int
     next_report_within_ms: int
     cause: str
-    pacemaker: Pacemaker
+    pacemaker: PacemakerStatus
     suspects: tuple[Suspect, ...] = ()
     resources: Mapping[str, ResourceState] = dataclasses.field(default_factory=dict)
     awaiting: tuple[str, ...] = ()
     failing: tuple[str, ...] = ()
     public_ips: tuple[str, ...] | None = None
-    order: OrderProgress | None = None
+    request: RequestProgress | None = None
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
     left: bool = False
@@ -160,7 +167,7 @@ class NodeReport:
     ballot: Ballot | None = None
 
     @property
-    def raises_alarm(self) -> bool:
+    def opens_challenge(self) -> bool:
         """Whether this report opens a challenge: a node is suspected or a claim is pending."""
         return bool(self.suspects or self.awaiting)
 
@@ -187,7 +194,7 @@ class NodeReport:
             "awaiting": list(self.awaiting),
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
-            "order": None if self.order is None else dataclasses.asdict(self.order),
+            "order": None if self.request is None else dataclasses.asdict(self.request),
             **{name: value for name, value in optional.items() if value},
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
@@ -205,40 +212,44 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("malformed", "the report is not a JSON object")
     if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
         raise ReportRejected("schema_version", _other_version(version))
-    p, corosync = Problems(), detail.get("corosync_cluster")
+    p, corosync = Validator(), detail.get("corosync_cluster")
     report = NodeReport(
-        cluster_id=p.text("cluster_id", detail.get("cluster_id"), NAME),
-        node_name=p.text("node_name", detail.get("node_name"), NAME),
-        instance_id=p.text("instance_id", detail.get("instance_id"), INSTANCE_ID),
-        availability_zone=p.text("availability_zone", detail.get("availability_zone"), NAME),
-        incarnation=p.whole("incarnation", detail.get("incarnation"), 1, MAX_COUNTER),
-        seq=p.whole("seq", detail.get("seq"), 0, MAX_COUNTER),
-        observed_at_ms=p.whole("observed_at_ms", detail.get("observed_at_ms"), 0, MAX_COUNTER),
-        next_report_within_ms=p.whole(
+        cluster_id=p.string("cluster_id", detail.get("cluster_id"), NAME_PATTERN),
+        node_name=p.string("node_name", detail.get("node_name"), NAME_PATTERN),
+        instance_id=p.string("instance_id", detail.get("instance_id"), INSTANCE_ID_PATTERN),
+        availability_zone=p.string(
+            "availability_zone", detail.get("availability_zone"), NAME_PATTERN
+        ),
+        incarnation=p.integer("incarnation", detail.get("incarnation"), 1, MAX_COUNTER),
+        seq=p.integer("seq", detail.get("seq"), 0, MAX_COUNTER),
+        observed_at_ms=p.integer("observed_at_ms", detail.get("observed_at_ms"), 0, MAX_COUNTER),
+        next_report_within_ms=p.integer(
             "next_report_within_ms",
             detail.get("next_report_within_ms"),
-            MIN_PROMISE_MS,
-            MAX_PROMISE_MS,
+            MIN_REPORT_INTERVAL_MS,
+            MAX_REPORT_INTERVAL_MS,
         ),
         cause=p.choice("cause", detail.get("cause"), CAUSES),
         pacemaker=_pacemaker(p, detail.get("pacemaker")),
         suspects=_suspects(p, detail.get("suspects")),
         resources=_resources(p, detail.get("resources")),
-        awaiting=p.texts("awaiting", detail.get("awaiting"), NAME, MAX_RESOURCES),
+        awaiting=p.strings("awaiting", detail.get("awaiting"), NAME_PATTERN, MAX_RESOURCES),
         failing=_failing(p, detail.get("health")),
         public_ips=_public_ips(p, detail.get("public_ips")),
-        order=_order(p, detail.get("order")),
-        peers=p.texts("peers", detail.get("peers", []), INSTANCE_ID, MAX_NODES),
-        corosync_cluster="" if corosync is None else p.text("corosync_cluster", corosync, NAME),
-        left=p.flag("left", detail.get("left", False)),
-        followed=p.texts("followed", detail.get("followed", []), NAME, MAX_RESOURCES),
+        request=_order(p, detail.get("order")),
+        peers=p.strings("peers", detail.get("peers", []), INSTANCE_ID_PATTERN, MAX_NODES),
+        corosync_cluster=""
+        if corosync is None
+        else p.string("corosync_cluster", corosync, NAME_PATTERN),
+        left=p.boolean("left", detail.get("left", False)),
+        followed=p.strings("followed", detail.get("followed", []), NAME_PATTERN, MAX_RESOURCES),
         ballot=Ballot.read(p, detail["ballot"]) if "ballot" in detail else None,
     )
     for resource in report.awaiting:
         if resource not in report.resources:
-            p.add("awaiting", f"{resource!a} is not among the resources")
-    if p.found:
-        raise ReportRejected("malformed", "; ".join(p.found[:8]))
+            p.add_error("awaiting", f"{resource!a} is not among the resources")
+    if p.errors:
+        raise ReportRejected("malformed", "; ".join(p.errors[:8]))
     return report
 
 
@@ -251,79 +262,81 @@ def _other_version(version: Any) -> str:
     return f"schema_version is not {SCHEMA_VERSION}: install the agent of the stack's version"
 
 
-def _pacemaker(p: Problems, value: Any) -> Pacemaker:
+def _pacemaker(p: Validator, value: Any) -> PacemakerStatus:
     raw = p.mapping("pacemaker", value, MAX_PROPERTIES)
     dc = raw.get("dc")
-    return Pacemaker(
+    return PacemakerStatus(
         state=p.choice("pacemaker.state", raw.get("state"), PACEMAKER_STATES),
-        dc=None if dc is None else p.text("pacemaker.dc", dc, NAME),
-        quorate=p.flag("pacemaker.quorate", raw.get("quorate")),
+        dc=None if dc is None else p.string("pacemaker.dc", dc, NAME_PATTERN),
+        quorate=p.boolean("pacemaker.quorate", raw.get("quorate")),
         quorum_mode=p.choice("pacemaker.quorum_mode", raw.get("quorum_mode"), QUORUM_MODES),
-        members=p.texts("pacemaker.members", raw.get("members"), NAME, MAX_NODES),
+        members=p.strings("pacemaker.members", raw.get("members"), NAME_PATTERN, MAX_NODES),
     )
 
 
-def _suspects(p: Problems, value: Any) -> tuple[Suspect, ...]:
+def _suspects(p: Validator, value: Any) -> tuple[Suspect, ...]:
     suspects = []
     for i, entry in enumerate(p.sequence("suspects", value, MAX_NODES)):
         where = f"suspects[{i}]"
         raw = p.mapping(where, entry, MAX_PROPERTIES)
         suspects.append(
             Suspect(
-                node_name=p.text(f"{where}.node_name", raw.get("node_name"), NAME),
-                for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
+                node_name=p.string(f"{where}.node_name", raw.get("node_name"), NAME_PATTERN),
+                for_ms=p.integer(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
             )
         )
     return tuple(suspects)
 
 
-def _resources(p: Problems, value: Any) -> dict[str, ResourceState]:
+def _resources(p: Validator, value: Any) -> dict[str, ResourceState]:
     resources = {}
     for name, entry in p.mapping("resources", value, MAX_RESOURCES).items():
-        p.text("resources (a name)", name, NAME)
+        p.string("resources (a name)", name, NAME_PATTERN)
         resources[name] = _resource(p, f"resources.{name[:64]!a}", entry)
     return resources
 
 
-def _resource(p: Problems, where: str, value: Any) -> ResourceState:
+def _resource(p: Validator, where: str, value: Any) -> ResourceState:
     raw = p.mapping(where, value, MAX_PROPERTIES)
 
     def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
 
-    code = optional("reason_code", p.text, NAME)
+    code = optional("reason_code", p.string, NAME_PATTERN)
     if code is None and raw.get("why_not") is not None:
         code = ReasonCode.UNKNOWN.value  # An older agent has a reason, but no code for it.
     return ResourceState(
         state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
-        for_ms=p.whole(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
-        could_run=optional("could_run", p.flag),
-        next_node="" if raw.get("next_node") == "" else optional("next_node", p.text, NAME),
-        why_not=optional("why_not", p.text, TEXT) or "",
-        claim=optional("claim", p.whole, 0, MAX_COUNTER),
-        group=optional("group", p.text, NAME) or "",
+        for_ms=p.integer(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
+        could_run=optional("could_run", p.boolean),
+        next_node=""
+        if raw.get("next_node") == ""
+        else optional("next_node", p.string, NAME_PATTERN),
+        reason=optional("why_not", p.string, TEXT_PATTERN) or "",
+        claim=optional("claim", p.integer, 0, MAX_COUNTER),
+        group=optional("group", p.string, NAME_PATTERN) or "",
         reason_code=None if code is None else ReasonCode.parse(code),
     )
 
 
-def _failing(p: Problems, value: Any) -> tuple[str, ...]:
+def _failing(p: Validator, value: Any) -> tuple[str, ...]:
     raw = p.mapping("health", value, MAX_PROPERTIES)
-    failing = p.texts("health.failing", raw.get("failing"), TEXT, MAX_RESOURCES)
-    if p.flag("health.ok", raw.get("ok")) == bool(failing):
-        p.add("health", "ok and failing contradict each other")
+    failing = p.strings("health.failing", raw.get("failing"), TEXT_PATTERN, MAX_RESOURCES)
+    if p.boolean("health.ok", raw.get("ok")) == bool(failing):
+        p.add_error("health", "ok and failing contradict each other")
     return failing
 
 
-def _public_ips(p: Problems, value: Any) -> tuple[str, ...] | None:
-    return None if value is None else p.texts("public_ips", value, IPV4, MAX_PUBLIC_IPS)
+def _public_ips(p: Validator, value: Any) -> tuple[str, ...] | None:
+    return None if value is None else p.strings("public_ips", value, IPV4_PATTERN, MAX_PUBLIC_IPS)
 
 
-def _order(p: Problems, value: Any) -> OrderProgress | None:
+def _order(p: Validator, value: Any) -> RequestProgress | None:
     if value is None:
         return None
     raw = p.mapping("order", value, MAX_PROPERTIES)
-    return OrderProgress(
-        id=p.text("order.id", raw.get("id"), NAME),
-        state=p.choice("order.state", raw.get("state"), ORDER_STATES),
-        detail=p.text("order.detail", raw.get("detail"), TEXT),
+    return RequestProgress(
+        id=p.string("order.id", raw.get("id"), NAME_PATTERN),
+        state=p.choice("order.state", raw.get("state"), REQUEST_STATES),
+        detail=p.string("order.detail", raw.get("detail"), TEXT_PATTERN),
     )

@@ -12,24 +12,24 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from eip_contract import answer as reasons
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 from eip_contract.fields import MAX_COUNTER
 from eip_contract.vote import Vote
 
 STATE_SORT_KEY = "state"
-WATCH_SORT_KEY, FOUND = "watch", "found"
+CHECK_SORT_KEY, FINDINGS = "watch", "found"
 """The item of the per-minute check, and its JSON text; `episodes` has the problems."""
 
 # Top level of the item.
 VERSION = "v"
-MEMBERS = "m"
+NODES = "m"
 REPORTS = "r"
 ADDRESSES = "a"
 PAUSED_UNTIL, VOTES = "pu", "vo"
 TABLE_ID = "id"
 """Made once with the item: terms are compared only under one id, since a new table begins anew."""
 
-FORMER = "fo"
+TOMBSTONES = "fo"
 """The newest report of nodes that were forgotten, by their ids; not there before the first one."""
 
 # Of a registered node.
@@ -38,10 +38,10 @@ PRIVATE_IPS = "ip"
 OWN_ELASTIC_IPS = "o"
 """By private address, the Elastic IPs of the instance that are none of the cluster's."""
 
-WRONG_TAGS = "wt"
+TAG_ERRORS = "wt"
 """Which tags of the instance cannot be taken as they are, in words; not there without any."""
 
-TAKES_ANY = "ta"
+SOURCE_DEST_CHECK_OFF = "ta"
 """True where packets for other addresses than its own reach the instance as well; only said in a
 cluster that has such an address."""
 
@@ -51,7 +51,7 @@ NOFAILOVER = "x"
 # Of a report's record.
 INCARNATION = "i"
 SEQ = "s"
-LATE = "l"
+DELAY = "l"
 NODE_NAME, BALLOT = "n", "b"
 
 # Of an address.
@@ -59,7 +59,7 @@ ALLOCATION = "al"
 HOLDER = "h"
 TERM = "t"
 PHASE = "p"
-PUBLIC_IP = "pub"
+IP = "pub"
 PRIVATE_IP_INDEX = "i"
 NO_PRIVATE_IP = -1
 """The index of an address that belongs to no private address: no metadata service tells of it."""
@@ -70,18 +70,18 @@ KIND = "kd"
 TARGET_STOPPED = "ts"
 """True if the target of an unfinished move was last known not to run the service."""
 
-ORDER = "o"
-ANSWERS = "an"
+REQUEST = "o"
+REPLIES = "an"
 """By instance id, the fields of an `Answer`; not there while nobody asks."""
 
 # Of an order.
-ORDER_ID = "id"
-ORDER_TARGET = "to"
-ORDER_UNTIL = "u"
-ORDER_FORCE = "f"
+REQUEST_ID = "id"
+REQUEST_TARGET = "to"
+REQUEST_UNTIL = "u"
+REQUEST_FORCE = "f"
 
 SETTLED, MOVING = "settled", "moving"
-LATE_MS = 5_000
+MAX_DELAY_MS = 5_000
 """A report that came later than this says nothing of whether its node speaks now."""
 
 
@@ -90,29 +90,29 @@ class AddressStatus:
     """One address as a node needs to know it; instance ids, or None where nobody is."""
 
     resource: str
-    public_ip: str
+    ip: str
     holder: str | None
     term: int
     phase: str
-    order_id: str | None
-    order_target: str | None
-    order_until_ms: int
-    order_force: bool = False
+    request_id: str | None
+    request_target: str | None
+    request_until_ms: int
+    request_force: bool = False
     private_ip_index: int = 0
     allocation_id: str = ""
 
-    answers: Mapping[str, Answer] = field(default_factory=dict)
+    replies: Mapping[str, Reply] = field(default_factory=dict)
     target_stopped: bool = False
 
     @property
     def is_contested(self) -> bool:
         """Whether another node claimed it, so that the holder has to go on answering."""
-        return any(answer.is_split_brain for answer in self.answers.values())
+        return any(answer.is_split_brain for answer in self.replies.values())
 
     @property
-    def shown_ip(self) -> str:
+    def metadata_ip(self) -> str:
         """The address as the holder's metadata service shows it, "" for one that it never shows."""
-        return "" if self.private_ip_index == NO_PRIVATE_IP else self.public_ip
+        return "" if self.private_ip_index == NO_PRIVATE_IP else self.ip
 
 
 @dataclass(frozen=True)
@@ -138,7 +138,7 @@ class ClusterStatus:
     paused_until_ms: int = 0
     table_id: str = ""
     late: frozenset[str] = frozenset()
-    former: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    tombstones: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     own_elastic_ips: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     endangered: Mapping[str, str] = field(default_factory=dict)
     private_ips: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -150,7 +150,7 @@ class ClusterStatus:
     voters: frozenset[str] = frozenset()
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
-    def answer(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Answer | None:
+    def get_reply(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Reply | None:
         """The answer to the claim that began with this `(incarnation, seq)`; None if it is unheard.
 
         What was said to an earlier claim, even a grant, says nothing about this one.
@@ -158,14 +158,18 @@ class ClusterStatus:
         address, heard = self.addresses.get(resource), self.last_reports.get(instance_id)
         if address is None or heard is None or heard < claim:
             return None
-        written, is_holder = address.answers.get(instance_id), address.holder == instance_id
+        written, is_holder = address.replies.get(instance_id), address.holder == instance_id
         if is_holder and address.phase == SETTLED:
-            return Answer(reasons.HELD)
-        if written and written.is_for(claim) and (is_holder or written.verdict != reasons.YOURS):
+            return Reply(reasons.ASSOCIATED)
+        if (
+            written
+            and written.is_for_claim(claim)
+            and (is_holder or written.verdict != reasons.ACCEPT)
+        ):
             return written
-        return Answer(reasons.MOVING if is_holder else reasons.OPEN)
+        return Reply(reasons.MOVING if is_holder else reasons.UNDECIDED)
 
-    def lacks_place(self, instance_id: str, resource: str) -> str:
+    def interface_problem(self, instance_id: str, resource: str) -> str:
         """Why the address cannot come to the instance, as EC2 described that last; "" if it can."""
         address, places = self.addresses.get(resource), self.private_ips.get(instance_id)
         if address is None or places is None:
@@ -239,10 +243,10 @@ def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
         TypeError, AttributeError: when some part of it is of another kind than it has to be.
     """
     plain = {key: from_attribute(value) for key, value in item.items()}
-    return replace(read_plain(plain), item=item)
+    return replace(read_plain_status(plain), item=item)
 
 
-def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
+def read_plain_status(plain: Mapping[str, Any]) -> ClusterStatus:
     """As `read_status`, from an item of plain values."""
     reports = plain[REPORTS]
     return ClusterStatus(
@@ -252,23 +256,23 @@ def read_plain(plain: Mapping[str, Any]) -> ClusterStatus:
         last_reports={instance: _order(record) for instance, record in reports.items()},
         paused_until_ms=_number(plain.get(PAUSED_UNTIL, 0)),
         table_id=_text(plain.get(TABLE_ID, "")),
-        late=frozenset(i for i, record in reports.items() if record.get(LATE, 0) > LATE_MS),
-        former={i: _order(raw) for i, raw in plain.get(FORMER, {}).items()},
+        late=frozenset(i for i, record in reports.items() if record.get(DELAY, 0) > MAX_DELAY_MS),
+        tombstones={i: _order(raw) for i, raw in plain.get(TOMBSTONES, {}).items()},
         own_elastic_ips={
-            i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(MEMBERS, {}).items()
+            i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(NODES, {}).items()
         },
         endangered=_endangered(plain),
         votes={
             i: Vote(_text(v[0]), *map(_number, v[1:4])) for i, v in plain.get(VOTES, {}).items()
         },
         voters=frozenset(i for i, raw in reports.items() if BALLOT in raw and plain[ADDRESSES]),
-        wrong_tags={i: _text(raw.get(WRONG_TAGS, "")) for i, raw in plain.get(MEMBERS, {}).items()},
-        nofailover=frozenset(i for i, raw in plain.get(MEMBERS, {}).items() if raw.get(NOFAILOVER)),
-        takes_any=frozenset(i for i, raw in plain.get(MEMBERS, {}).items() if raw.get(TAKES_ANY)),
-        private_ips={i: tuple(raw[PRIVATE_IPS]) for i, raw in plain.get(MEMBERS, {}).items()},
-        interface_ids={
-            i: _text(raw.get(INTERFACE, "")) for i, raw in plain.get(MEMBERS, {}).items()
-        },
+        wrong_tags={i: _text(raw.get(TAG_ERRORS, "")) for i, raw in plain.get(NODES, {}).items()},
+        nofailover=frozenset(i for i, raw in plain.get(NODES, {}).items() if raw.get(NOFAILOVER)),
+        takes_any=frozenset(
+            i for i, raw in plain.get(NODES, {}).items() if raw.get(SOURCE_DEST_CHECK_OFF)
+        ),
+        private_ips={i: tuple(raw[PRIVATE_IPS]) for i, raw in plain.get(NODES, {}).items()},
+        interface_ids={i: _text(raw.get(INTERFACE, "")) for i, raw in plain.get(NODES, {}).items()},
     )
 
 
@@ -297,29 +301,29 @@ def _endangered(plain: Mapping[str, Any]) -> dict[str, str]:
     indexes = {raw.get(PRIVATE_IP_INDEX, 0) for raw in plain[ADDRESSES].values()}
     return {
         instance: own
-        for instance, raw in plain.get(MEMBERS, {}).items()
+        for instance, raw in plain.get(NODES, {}).items()
         for index, private_ip in enumerate(raw[PRIVATE_IPS])
         if index in indexes and (own := raw.get(OWN_ELASTIC_IPS, {}).get(private_ip))
     }
 
 
 def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
-    order = raw.get(ORDER) or {}
+    order = raw.get(REQUEST) or {}
     return AddressStatus(
         resource=resource,
-        public_ip=_text(raw[PUBLIC_IP]),
+        ip=_text(raw[IP]),
         holder=_text_or_none(raw.get(HOLDER)),
         term=_number(raw[TERM]),
         phase=_text(raw[PHASE]),
-        order_id=_text_or_none(order.get(ORDER_ID)),
-        order_target=_text_or_none(order.get(ORDER_TARGET)),
-        order_until_ms=_number(order.get(ORDER_UNTIL, 0)),
-        order_force=bool(order.get(ORDER_FORCE, False)),
+        request_id=_text_or_none(order.get(REQUEST_ID)),
+        request_target=_text_or_none(order.get(REQUEST_TARGET)),
+        request_until_ms=_number(order.get(REQUEST_UNTIL, 0)),
+        request_force=bool(order.get(REQUEST_FORCE, False)),
         private_ip_index=_number(raw.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_text(raw.get(ALLOCATION, "")),
         target_stopped=bool(raw.get(TARGET_STOPPED, False)),
-        answers={
-            instance: Answer(_text(reason), *map(_number, numbers[:3]))
-            for instance, (reason, *numbers) in raw.get(ANSWERS, {}).items()
+        replies={
+            instance: Reply(_text(reason), *map(_number, numbers[:3]))
+            for instance, (reason, *numbers) in raw.get(REPLIES, {}).items()
         },
     )

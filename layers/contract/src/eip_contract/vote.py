@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from eip_contract.fields import MAX_COUNTER, Problems
+from eip_contract.fields import MAX_COUNTER, Validator
 
 LENT, KEPT, RECALLED, REFUSED = "lent", "kept", "recalled", "refused"
 """It has the vote while it is heard; even while it is not; is to give it back; another has it."""
@@ -29,26 +29,26 @@ class Ballot(NamedTuple):
     back: bool = False
 
     @property
-    def asks(self) -> bool:
+    def needs_vote(self) -> bool:
         """Whether the node is alone, and so needs the vote."""
         return self.ring != self.whole
 
     @classmethod
-    def read(cls, p: Problems, value: Any) -> Ballot:
+    def read(cls, p: Validator, value: Any) -> Ballot:
         """From a report's JSON."""
         raw = p.mapping("ballot", value, 32)
-        ring, whole, turn = (p.whole(n, raw.get(n), 0, MAX_COUNTER) for n in cls._fields[:3])
-        return cls(ring, whole, turn, *(p.flag(n, raw.get(n)) for n in cls._fields[3:]))
+        ring, whole, turn = (p.integer(n, raw.get(n), 0, MAX_COUNTER) for n in cls._fields[:3])
+        return cls(ring, whole, turn, *(p.boolean(n, raw.get(n)) for n in cls._fields[3:]))
 
 
 class Vote(NamedTuple):
     """The answer to one question, and since when it stands: the arbiter's milliseconds."""
 
-    word: str
+    state: str
     ring: int
     turn: int
     at_ms: int = 0
 
-    def is_for(self, ballot: Ballot | None) -> bool:
+    def is_for_ballot(self, ballot: Ballot | None) -> bool:
         """Whether it answers what the node asks now."""
         return ballot is not None and (self.ring, self.turn) == (ballot.ring, ballot.turn)

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.aws.announcer import BusAndTopic
+from eip_arbiter.aws.announcer import AwsNotifier
 from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.aws.ec2 import ec2_of
+from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.ports import Telemetry
 from eip_arbiter.settings import read_settings
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
     from mypy_boto3_events import EventBridgeClient
 
-    from eip_arbiter.aws.route_clients import MakeEc2
+    from eip_arbiter.aws.route_clients import Ec2ClientFactory
 
 
-def assemble(
+def build_arbiter(
     environment: Mapping[str, str],
     *,
     dynamodb: DynamoDBClient,
     ec2: EC2Client,
     telemetry: Telemetry,
     events: EventBridgeClient,
-    for_routes: MakeEc2 | None = None,
+    for_routes: Ec2ClientFactory | None = None,
 ) -> Arbiter:
     """The arbiter that a function's environment describes.
 
@@ -38,7 +38,7 @@ def assemble(
         SettingsError: with every problem of the environment in one message.
     """
     settings = read_settings(environment)
-    of_stack = ec2_of(settings, ec2, for_routes)
+    of_stack = build_ec2(settings, ec2, for_routes)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
         floating_ips=of_stack,
@@ -46,7 +46,7 @@ def assemble(
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,
-        announcer=BusAndTopic(events, settings, telemetry),
+        notifier=AwsNotifier(events, settings, telemetry),
     )
 
 

@@ -16,9 +16,9 @@ from typing import Any, Protocol
 from eip_contract.report import NodeReport
 
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportSeen
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Snapshot
-from eip_arbiter.decision.votes import Count
+from eip_arbiter.decision.outcome import ReportVersion
+from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.decision.votes import VoteDecision
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,21 +38,21 @@ class Unregistered:
 class Committed:
     """The change is in the state; `snapshot` is the state right after."""
 
-    snapshot: Snapshot
+    state: ClusterState
 
 
 @dataclass(frozen=True, slots=True)
-class LostRace:
+class Conflict:
     """Somebody else changed what the change rested on; nothing was written.
 
     Not an error: whoever won has the newer snapshot and decides on it. `unsure`: the client had to
     send the write again, and others wrote since, so its first sending may have been done after all.
     """
 
-    unsure: bool = False
+    may_have_committed: bool = False
 
 
-class StoreUnansweredError(Exception):
+class StoreError(Exception):
     """The table refused a call or did not answer it; a write may or may not have been done."""
 
 
@@ -80,10 +80,12 @@ class Store(Protocol):
     ) -> Committed | StaleReport | Unregistered:
         """Keeps a report if it is newer than the node's last one, and how late it came."""
 
-    def record_instance_state(self, instance_id: str, state: str, at_ms: int) -> Snapshot | None:
+    def record_instance_state(
+        self, instance_id: str, state: str, at_ms: int
+    ) -> ClusterState | None:
         """Keeps EC2's word about an instance; None if the instance belongs to no cluster."""
 
-    def read(self, cluster_id: str) -> Snapshot | None:
+    def read(self, cluster_id: str) -> ClusterState | None:
         """The newest state of a cluster, None if it is not registered."""
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
@@ -96,22 +98,25 @@ class Store(Protocol):
             The cluster that the instance was registered for before, the same one included.
         """
 
-    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
         """Writes who belongs to the cluster, if the version still holds."""
 
     def vote(
-        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
+    ) -> Committed | Conflict:
         """Writes who has the third vote, if the version and the reports still hold."""
 
     def readdress(
-        self, snapshot: Snapshot, addresses: Mapping[str, Address]
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, addresses: Mapping[str, Address]
+    ) -> Committed | Conflict:
         """Writes all addresses of a cluster anew, by resource, if the version still holds."""
 
     def forget(
-        self, snapshot: Snapshot, instance_ids: Collection[str], line: HistoryEntry | None = None
-    ) -> Committed | LostRace:
+        self,
+        snapshot: ClusterState,
+        instance_ids: Collection[str],
+        line: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
         """Drops nodes with all that is known of them, if the version still holds.
 
         What one of them holds is with nobody then, and settled where EC2 was last known to have it.
@@ -119,17 +124,17 @@ class Store(Protocol):
 
     def commit(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         address: Address,
-        rested_on: tuple[ReportSeen, ...],
+        rested_on: tuple[ReportVersion, ...],
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Writes an address if the version and the reports are still those of the snapshot."""
 
-    def settle(
-        self, snapshot: Snapshot, address: Address, told: Collection[int] = ()
-    ) -> Committed | LostRace:
+    def confirm_move(
+        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+    ) -> Committed | Conflict:
         """Writes where EC2 has the address, if the move of the snapshot is still under way.
 
         A move is known by its term, when it was granted, and its deadline, which whoever takes it
@@ -138,17 +143,17 @@ class Store(Protocol):
 
     def pause(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         until_ms: int,
         line: HistoryEntry | None = None,
         said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """Writes until when the cluster is paused, 0 to resume, if the version still holds."""
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Adds a line to the history; the first writing of a line stays."""
 
-    def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
+    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
 
 
@@ -162,17 +167,17 @@ class Association:
 
 
 TAG_CLUSTER = "eip-arbiter:cluster"
-NOT_ALLOWED = "UnauthorizedOperation"
+UNAUTHORIZED = "UnauthorizedOperation"
 """What EC2 answers if that tag is missing."""
 
-NOT_FREE = "Resource.AlreadyAssociated"
+ALREADY_ASSOCIATED = "Resource.AlreadyAssociated"
 """EC2's no to an association that takes the address from nobody."""
 
-NOT_CHANGED = "RoutesNotChanged"
+ROUTES_NOT_CHANGED = "RoutesNotChanged"
 """Ours where EC2 said no to a change of route tables, and would whatever node it is for."""
 
 
-NO_TIME_LEFT = "DeadlineTooNear"
+DEADLINE_TOO_NEAR = "DeadlineTooNear"
 """The arbiter's own code for a call that it did not make because the call might end too late."""
 
 
@@ -194,7 +199,7 @@ class FailureKind(Enum):
     UNKNOWN = "unknown"
 
 
-class MoveFailedError(Exception):
+class Ec2Error(Exception):
     """An EC2 call failed or was not made.
 
     Attributes:
@@ -229,55 +234,55 @@ class Inventory(Protocol):
     All raise `MoveFailedError` where EC2 refused or did not answer in time.
     """
 
-    def node(self, instance_id: str) -> tuple[str, Node] | None:
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
         """The cluster that the instance is tagged for, "" without the tag, and its facts.
 
         All its Elastic IPs count as its own: whose they are is not known here.
         None for an instance that EC2 does not know, or no interface of it: it is terminated.
         """
 
-    def addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """The addresses that are tagged for the cluster, with their present associations."""
 
-    def siblings(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
+    def find_sibling_interfaces(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
         """The interfaces of all instances with the cluster's tag and the profile of such a node."""
 
 
 @dataclass(frozen=True, slots=True)
-class Tagged:
+class TaggedAddresses:
     """The addresses that EC2 has tagged for a cluster: their tags, and where they are.
 
     `places` are by allocation id, None for nowhere.
     """
 
     addresses: tuple[Address, ...] = ()
-    places: Mapping[str, Association | None] = field(default_factory=dict)
+    associations: Mapping[str, Association | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class Surveyed:
+class TagScan:
     """The addresses that EC2 has tagged, by cluster.
 
     `untold`: by kind of address, why EC2 did not tell of it: nothing is known of those then.
     """
 
-    clusters: Mapping[str, Tagged] = field(default_factory=dict)
-    untold: Mapping[str, str] = field(default_factory=dict)
+    clusters: Mapping[str, TaggedAddresses] = field(default_factory=dict)
+    describe_errors: Mapping[str, str] = field(default_factory=dict)
 
-    def of(self, snapshot: Snapshot) -> Tagged:
+    def for_cluster(self, snapshot: ClusterState) -> TaggedAddresses:
         """Those of a cluster. What EC2 did not tell of is taken to be as the state has it."""
-        found = self.clusters.get(snapshot.cluster_id, Tagged())
-        unseen = [a for a in snapshot.addresses.values() if a.kind in self.untold]
+        found = self.clusters.get(snapshot.cluster_id, TaggedAddresses())
+        unseen = [a for a in snapshot.addresses.values() if a.kind in self.describe_errors]
         places = {address.allocation_id: _recorded(snapshot, address) for address in unseen}
-        return Tagged((*found.addresses, *unseen), {**found.places, **places})
+        return TaggedAddresses((*found.addresses, *unseen), {**found.associations, **places})
 
 
-def _recorded(snapshot: Snapshot, address: Address) -> Association | None:
+def _recorded(snapshot: ClusterState, address: Address) -> Association | None:
     """Where an address is by the state."""
     node = snapshot.nodes.get(address.holder or "")
     if not address.association_id or not address.interface_id or node is None:
         return None
-    lacks = node.lacks(address.private_ip_index)
+    lacks = node.interface_problem(address.private_ip_index)
     private_ip = "" if lacks else node.private_ip(address.private_ip_index)
     return Association(address.association_id, address.interface_id, private_ip)
 

@@ -8,7 +8,7 @@ from typing import Any
 
 DOWN, AT_RISK, NOTE = SEVERITIES = ("down", "at risk", "note")
 """Nobody is served; a failover would not work; worth knowing. The worst comes first."""
-RUNBOOK = {
+RUNBOOK_SECTIONS = {
     "down": "down",
     "split-brain": "split-brain",
     "copies": "the-service-runs-twice",
@@ -47,15 +47,15 @@ class Problem:
     """
 
     cluster: str
-    about: str
+    subject: str
     kind: str
     severity: str
-    sentence: str
-    why: str = ""
-    request: Mapping[str, Any] = field(default_factory=lambda: {"verb": "doctor"})
+    message: str
+    details: str = ""
+    remediation: Mapping[str, Any] = field(default_factory=lambda: {"verb": "doctor"})
     command: str = ""
     since_ms: int = 0
-    patience_ms: int = 100_000
+    grace_ms: int = 100_000
     cause: str = ""
     silenced_until_ms: int = 0
     is_unconfirmed: bool = False
@@ -63,26 +63,32 @@ class Problem:
     @property
     def key(self) -> str:
         """What stays the same from its beginning to its end, while the reasons change."""
-        return "/".join(filter(None, (self.cluster, self.about, self.kind)))
+        return "/".join(filter(None, (self.cluster, self.subject, self.kind)))
 
     @property
-    def text(self) -> str:
+    def full_message(self) -> str:
         """The fact and its reasons."""
-        return f"{self.sentence} {self.why}".rstrip()
+        return f"{self.message} {self.details}".rstrip()
 
     def to_json(self) -> dict[str, Any]:
         """As answers and events have it: see `events/problem-began.schema.json`."""
-        own = ("key", "kind", "about", "severity", "sentence", "why", "command", "since_ms")
         return {
-            **{name: getattr(self, name) for name in own},
-            "action": self.request["verb"],
-            "runbook": RUNBOOK[self.kind],
+            "key": self.key,
+            "kind": self.kind,
+            "about": self.subject,
+            "severity": self.severity,
+            "sentence": self.message,
+            "why": self.details,
+            "command": self.command,
+            "since_ms": self.since_ms,
+            "action": self.remediation["verb"],
+            "runbook": RUNBOOK_SECTIONS[self.kind],
             "cause": self.cause or None,
             "silenced_until_ms": self.silenced_until_ms or None,
         }
 
 
-def typed(cluster: str, request: Mapping[str, Any], options: str) -> str:
+def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
     """A request as a command; `options` name the stack. No word of it needs quotes."""
     words = ["eip-arbiter", request["verb"], cluster, request.get("node", "")]
     for name, option in (("target", "--to"), ("resource", "--resource")):

@@ -11,13 +11,18 @@ from dataclasses import dataclass
 
 from eip_arbiter.decision.policy import Policy
 
-EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_AGAIN_SECONDS, EC2_PAUSE_SECONDS = 1, 5, 1, 0.25
+EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS, EC2_RETRY_DELAY_SECONDS = (
+    1,
+    5,
+    1,
+    0.25,
+)
 """AWS publishes no time for AssociateAddress, and moves happen while a zone is ill: an answer may
 take 5 s. botocore's own retries are off: where EC2's answer has `x-amz-retry-after` they wait up to
 6 s, and then the function would be killed before it says that the address was not moved. A call is
 made again once, after a pause, and only if it failed so soon that both fit into
 `EC2_AGAIN_SECONDS`; the same call from the same grant does no harm if EC2 did it already."""
-EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_AGAIN_SECONDS)
+EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_RETRY_WINDOW_SECONDS)
 """The longest that one EC2 call of a move can take, made again or not."""
 
 _NAME, _NUMBER = (".+", "a name"), ("0*[1-9][0-9]*", "a whole number above 0")
@@ -56,7 +61,7 @@ class Settings:
         return self.topic_arn.split(":")[3]
 
     @property
-    def options(self) -> str:
+    def cli_options(self) -> str:
         """What a pasted command needs to find this stack."""
         return f"--stack {self.stack_name} --region {self.region}"
 
@@ -74,7 +79,9 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     ]
     if problems:
         raise SettingsError("the settings do not hold: " + "; ".join(problems))
-    policy = Policy(ec2_call_ms=EC2_CALL_MS, drift_ms=1000 * int(environment["DRIFT_SECONDS"]))
+    policy = Policy(
+        ec2_call_ms=EC2_CALL_MS, drift_grace_ms=1000 * int(environment["DRIFT_SECONDS"])
+    )
     more = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"], environment["STACK_NAME"]
     people = environment["TOPIC_ARN"], environment["RUNBOOK_URL"]
     return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more, *people)

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Iterator
 from typing import Any
 
-from eip_contract.document import MALFORMED, read_object
+from eip_contract.document import PARSE_ERRORS, parse_json_object
 from eip_contract.fields import MAX_COUNTER
 
 from eip_agent.answer.errors import RequestError
@@ -35,7 +35,7 @@ def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
         NoAnswerError: no agent answers us there, or the block cannot read the answer.
     """
     try:
-        answer = read_object(_ask(operation, path))
+        answer = parse_json_object(_ask(operation, path))
     except (OSError, ValueError) as error:
         refused = isinstance(error, PermissionError)
         raise NoAnswerError(f"no agent answers on {path} ({error})", refused=refused) from error
@@ -49,7 +49,7 @@ def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
         if report and not all(0 <= report[name] <= MAX_COUNTER for name in _COUNTERS):
             raise unreadable
         yield answer
-    except MALFORMED as error:
+    except PARSE_ERRORS as error:
         raise unreadable from error
 
 

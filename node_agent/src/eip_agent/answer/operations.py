@@ -146,7 +146,7 @@ class Operations:
         """
         with self._board.changed:
             s = self._board.sight()
-            shown = {name: address.shown_ip for name in s.words if (address := s.address(name))}
+            shown = {name: address.metadata_ip for name in s.words if (address := s.address(name))}
             told = [
                 name for name, ip in shown.items() if not ip and s.words[name].state == "starting"
             ]
@@ -283,7 +283,7 @@ class Operations:
             "lacks_place": {
                 name: lacks
                 for name in self._settings.resources
-                if status and (lacks := status.lacks_place(s.instance_id, name))
+                if status and (lacks := status.interface_problem(s.instance_id, name))
             },
             "endangered": status.endangered.get(s.instance_id, "") if status else "",
             "links": s.links,

@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from syslog import LOG_WARNING
 from typing import Any, Callable
 
-from eip_contract.document import read_object
+from eip_contract.document import parse_json_object
 
 from eip_agent.answer.errors import RequestError, build_error_response
 from eip_agent.calls.outcome import Outcome
@@ -108,7 +108,7 @@ class LocalServer(threading.Thread):
         connection.settimeout(_ASK_SECONDS)
         self._asking.pop(connection, None)
         try:
-            request = read_object(line)
+            request = parse_json_object(line)
         except ValueError:
             message = "the request is not one line of JSON"
             return build_error_response(RequestError.MALFORMED_REQUEST, message)

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
-from eip_contract.document import read_object
+from eip_contract.document import parse_json_object
 
 from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
 from eip_agent.calls.errors import ErrorCode, classify_aws_error, classify_function_error
@@ -134,7 +134,7 @@ class Endpoint:
         # A refusal tells the time as well: a request that is signed minutes off is refused.
         self._clock.heard(channel.server_date)
         try:
-            decoded = read_object(answer)
+            decoded = parse_json_object(answer)
         except ValueError as error:
             if status == _OK:
                 message = f"the answer cannot be read: {error}"

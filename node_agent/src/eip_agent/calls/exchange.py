@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
-from eip_contract.document import MALFORMED
+from eip_contract.document import PARSE_ERRORS
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from eip_contract.state_item import (
-    FOUND,
+    CHECK_SORT_KEY,
+    FINDINGS,
     STATE_SORT_KEY,
-    WATCH_SORT_KEY,
     ClusterStatus,
     cluster_partition_key,
     read_status,
@@ -70,12 +70,12 @@ class Exchange:
     def get_problems(self) -> list[dict[str, Any]]:
         """The cluster's problems at the last per-minute check, without their consequences."""
         try:
-            found = self._get(WATCH_SORT_KEY).get("Item", {}).get(FOUND, {"S": "{}"})
+            found = self._get(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
             episodes = json.loads(found["S"]).get("episodes", {}).values()
             now = (each["problem"] for each in episodes if not each["gone_ms"])
             shown = ("severity", "sentence", "why", "command")
             return [{name: str(p[name]) for name in shown} for p in now if not p["cause"]]
-        except MALFORMED as error:
+        except PARSE_ERRORS as error:
             raise ExchangeError("http", "the list of problems cannot be read") from error
 
     def _get(self, sort_key: str, *, consistent: bool = True) -> dict[str, Any]:
@@ -99,6 +99,6 @@ def status_in(answer: Mapping[str, Any]) -> ClusterStatus | None:
         return None
     try:
         return read_status(answer["Item"])
-    except MALFORMED as error:
+    except PARSE_ERRORS as error:
         text = f"the state item cannot be read ({type(error).__name__}: {error})"
         raise ExchangeError("http", text, ErrorCode.STATE_UNREADABLE) from error

@@ -35,7 +35,7 @@ def how_it_is_here(s: Sight, resource: str, address: AddressStatus, lag_seconds:
     if s.instance_id not in known:
         return ""  # The control plane took this instance out, which is not that nobody answers.
     # The holder restarts its service while the control plane is away.
-    if has_stayed(s, resource, address.public_ip, known_at, 0.0 if is_own else lag_seconds):
+    if has_stayed(s, resource, address.ip, known_at, 0.0 if is_own else lag_seconds):
         return "has been on this instance, and nobody takes in what it says"
     return ""
 
@@ -45,7 +45,7 @@ def makes_way(s: Sight, resource: str) -> bool:
     began, address = s.words[resource].at, s.address(resource)
     heard_at = s.status_at if s.answer(resource) else min(began, s.status_at)
     has_waited = s.now - heard_at >= CUT_OFF_SECONDS and s.now - began >= UNHEARD_SECONDS
-    is_here = address is not None and address.public_ip in (s.public_ips or ())
+    is_here = address is not None and address.ip in (s.public_ips or ())
     others = (s.pacemaker.heard & s.pacemaker.online) - {s.node_name}
     return has_waited and not is_here and bool(others)
 
@@ -96,7 +96,7 @@ def sighting(s: Sight, resource: str, ips: tuple[str, ...] | None, asked: float)
     """What is seen of a resource's address after one more read; `ips` is None if that failed."""
     word, address, seen = s.words[resource], s.address(resource), s.sightings.get(resource)
     # A copy that was granted without its address misses none.
-    expected = word.public_ip or (address.shown_ip if address and word.term is None else "")
+    expected = word.public_ip or (address.metadata_ip if address and word.term is None else "")
     if ips is None or asked <= word.at or not expected or word.state == "stopped":
         return seen
     is_here = expected in ips

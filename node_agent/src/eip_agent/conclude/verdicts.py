@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.answer import DENIED, FREE, HELD, NO, OPEN, YOURS, Answer
+from eip_contract.answer import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
 from eip_contract.state_item import SETTLED, AddressStatus
 
 from eip_agent.conclude import unheard
@@ -40,22 +40,22 @@ def start_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
     address, answer = s.address(resource), s.answer(resource)
     table_id = s.status.table_id if s.status else ""
     if address and (why := unheard.how_it_is_here(s, resource, address, lag_seconds)):
-        text = f"{address.public_ip} {why}"
-        return Verdict("granted", text, address.term, address.shown_ip, table_id, unread=True)
+        text = f"{address.ip} {why}"
+        return Verdict("granted", text, address.term, address.metadata_ip, table_id, unread=True)
     if (gives_up := unheard.makes_way(s, resource)) or address is None or answer is None:
         return Verdict("unheard" if gives_up else "waiting", unheard.why_unheard(s, resource))
     text = s.sentence(address, answer)
-    if answer.reason == HELD:
-        return Verdict("granted", text, address.term, address.shown_ip, table_id)
+    if answer.reason == ASSOCIATED:
+        return Verdict("granted", text, address.term, address.metadata_ip, table_id)
     # Without its address, nothing would tell this copy of a newer grant.
-    if answer.verdict == YOURS and s.now - s.status_at < unheard.JUST_READ_SECONDS:
+    if answer.verdict == ACCEPT and s.now - s.status_at < unheard.JUST_READ_SECONDS:
         return Verdict("granted", text, address.term, "", table_id)
     # The nodes have joined again, and the holder may have no way to AWS to say so. Pacemaker does
     # nothing else until this start has ended.
     is_joined = s.pacemaker_at > s.words[resource].at and holder_runs_it(s, resource, address)
-    if is_joined and answer.verdict != NO:
+    if is_joined and answer.verdict != REFUSE:
         return Verdict("refused", f"{text}; it runs there")
-    return Verdict("refused" if answer.verdict == NO else "waiting", text)
+    return Verdict("refused" if answer.verdict == REFUSE else "waiting", text)
 
 
 def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
@@ -73,7 +73,7 @@ def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
             if readable:
                 return _as_holder(s, resource, address)
         elif _is_outlived(s, resource, address):
-            return Verdict("lost", s.sentence(address, Answer(OPEN)), address.term)
+            return Verdict("lost", s.sentence(address, Reply(UNDECIDED)), address.term)
     # While the state could be trusted, an absence was the metadata service's lag.
     after = max(word.associated_at + lag_seconds, s.status_at + READABLE_SECONDS)
     if unheard.has_left(s, resource, after):
@@ -85,7 +85,7 @@ def monitor_verdict(s: Sight, resource: str, lag_seconds: float) -> Verdict:
 def _as_holder(s: Sight, resource: str, address: AddressStatus) -> Verdict:
     """A copy that EC2 refuses its address makes way for a node that may get it."""
     answer = s.answer(resource)
-    if answer is not None and answer.reason == DENIED:
+    if answer is not None and answer.reason == EC2_DENIED:
         return Verdict("lost", s.sentence(address, answer), address.term)
     held = f"held by term {address.term}"
     return Verdict("holds", held, address.term, s.words[resource].public_ip)
@@ -146,7 +146,7 @@ def is_seen_now(s: Sight) -> bool:
 def may_start_again(s: Sight, resource: str) -> bool:
     """Whether the arbiter refuses this node no longer, and Pacemaker can be told so now."""
     answer = s.answer(resource)
-    is_free = answer is not None and answer.reason in (FREE, HELD)
+    is_free = answer is not None and answer.reason in (UNBLOCKED, ASSOCIATED)
     # A failed copy beside the holder's blocks the resource on all nodes, whatever the refusal.
     is_free = is_free or runs_twice(s, resource)
     is_current = s.now - s.status_at < READABLE_SECONDS and not s.publish_trouble

@@ -45,17 +45,17 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
         text = f"the control plane knows no address for resource {resource}"
         yield failure("Address", text, todo)
     for resource, address in status.addresses.items():
-        ip, is_overlay = address.public_ip, not address.shown_ip
+        ip, is_overlay = address.ip, not address.metadata_ip
         holder = status.node_names.get(address.holder or "", address.holder) or "no node"
         text = f"{ip} ({resource}) is on {holder}"
-        if resource in settings.resources and (lacks := status.lacks_place(here, resource)):
+        if resource in settings.resources and (lacks := status.interface_problem(here, resource)):
             text += f"; it cannot come to this instance, which {lacks}, says EC2"
             yield warning("Address", text, _NO_PLACE[is_overlay])
         elif resource in settings.resources:
             yield ok("Address", text)
         if is_overlay and not ip.startswith("pl-"):  # only EC2 knows what is in a prefix list
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
-    if not all(address.shown_ip for address in status.addresses.values()):
+    if not all(address.metadata_ip for address in status.addresses.values()):
         yield from judge_network_services(settings.systemctl)
     for text in wrong_with({"endangered": status.endangered.get(here)}, "endangered"):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")

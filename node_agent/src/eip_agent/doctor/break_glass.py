@@ -14,7 +14,7 @@ import time
 from collections.abc import Collection, Mapping
 
 from eip_contract.by_hand import clear_command, move_command, start_command
-from eip_contract.fields import IPV4, NAME
+from eip_contract.fields import IPV4_PATTERN, NAME_PATTERN
 from eip_contract.state_item import NO_PRIVATE_IP
 
 from eip_agent.answer.client import NoAnswerError, answer_to
@@ -90,10 +90,13 @@ def _has_only_ids(known: LastKnown) -> bool:
     status, addresses = known.status, known.status.addresses.values()
     forms = {
         REGION.pattern: [known.region],
-        NAME.pattern: [*status.node_names.values(), *(a.holder for a in addresses if a.holder)],
-        IPV4.pattern: list(status.private_ips.get(known.instance_id, ())),
+        NAME_PATTERN.pattern: [
+            *status.node_names.values(),
+            *(a.holder for a in addresses if a.holder),
+        ],
+        IPV4_PATTERN.pattern: list(status.private_ips.get(known.instance_id, ())),
         f"(eni-{_ID})?": [status.interface_ids.get(known.instance_id, "")],
-        f"[0-9a-fA-F.:]{{2,39}}|pl-{_ID}": [a.public_ip for a in addresses],
+        f"[0-9a-fA-F.:]{{2,39}}|pl-{_ID}": [a.ip for a in addresses],
         _ALLOCATION: [a.allocation_id for a in addresses],
     }
     fits = all(re.fullmatch(form, str(text)) for form, texts in forms.items() for text in texts)
@@ -138,14 +141,14 @@ def advise(
         return Advice(resource, "", f"no address of {resource} was known", "")
     holder = status.node_names.get(address.holder or "", address.holder or "no node")
     told = f"it was on {holder}"
-    if address.public_ip in ips and view.roles.get(resource) == "started":
+    if address.ip in ips and view.roles.get(resource) == "started":
         done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"
-        return Advice(resource, address.public_ip, done, "")
+        return Advice(resource, address.ip, done, "")
     interface = status.interface_ids.get(here, "")
-    lacks = status.lacks_place(here, resource) or ("" if interface else "is not registered")
+    lacks = status.interface_problem(here, resource) or ("" if interface else "is not registered")
     if lacks:
         text = f"{told}; it cannot come to this instance, which {lacks}"
-        return Advice(resource, address.public_ip, text, "")
+        return Advice(resource, address.ip, text, "")
     index = address.private_ip_index
     private_ip = "" if index == NO_PRIVATE_IP else status.private_ips[here][index]
     ec2 = move_command(address.allocation_id, interface, private_ip, known.region)
@@ -155,18 +158,18 @@ def advise(
         about += f"{runs_on} runs it now, in sight of this node: ask yourself why it should not."
     elif address.holder not in (None, here):
         about += _ABOUT[links.get(view.node_ids.get(holder, 0))].format(holder=holder)
-    if view.roles.get(resource) == "started" and not address.shown_ip:
+    if view.roles.get(resource) == "started" and not address.metadata_ip:
         about = f"{resource} runs here. If you have changed the routes, there is nothing to do."
     begins = view.roles.get(resource) in ("starting", "started")
     moved = view.tops.get(resource, resource) if runs_on else resource
     return Advice(
         resource,
-        address.public_ip,
+        address.ip,
         told,
         about,
         pacemaker="" if begins else start_command(moved, view.node_name, runs_on),
         ec2=ec2,
-        then="" if address.shown_ip else "eip-agent break-glass --moved",
+        then="" if address.metadata_ip else "eip-agent break-glass --moved",
         afterwards=clear_command(moved, runs_on) if runs_on and not begins else "",
     )
 

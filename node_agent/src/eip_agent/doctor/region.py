@@ -71,7 +71,7 @@ def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> li
     facts = Facts(peers, (), source=source_of(peers.values()))
     if status is not None and identity is not None:
         findings += judge_status(status, settings, identity.instance_id, answer)
-        elastic = frozenset(a.shown_ip for a in status.addresses.values() if a.shown_ip)
+        elastic = frozenset(a.metadata_ip for a in status.addresses.values() if a.metadata_ip)
         facts = dataclasses.replace(
             facts,
             elastic=elastic,

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from eip_contract.report import OrderProgress
+from eip_contract.report import RequestProgress
 from eip_contract.state_item import AddressStatus
 
 from eip_agent.calls.commands import Run, Say
@@ -34,7 +34,7 @@ _KNOWN_SECONDS = 5.0
 class _Followed:
     """One order. `top`: the outermost resource; `banned`: the nodes that it was moved off."""
 
-    progress: OrderProgress
+    progress: RequestProgress
     seen_at: float
     busy_at: float
     top: str = ""
@@ -48,17 +48,17 @@ class Orders:
     def __init__(self, crm_resource: Run, crm_attribute: Run, say: Say) -> None:
         self._run, self._attribute, self._say = crm_resource, crm_attribute, say
         self._followed: dict[str, _Followed] = {}
-        self.progress: OrderProgress | None = None
+        self.progress: RequestProgress | None = None
 
     def step(self, s: Sight, now_epoch_ms: int) -> bool:
         """Does the next thing for each order; tells whether the progress changed."""
         for resource, followed in list(self._followed.items()):
-            if resource not in s.orders or s.orders[resource].order_id != followed.progress.id:
+            if resource not in s.orders or s.orders[resource].request_id != followed.progress.id:
                 self._take_back(s, self._followed.pop(resource))
         for resource, address in s.orders.items():
-            new = _Followed(OrderProgress(address.order_id or "", "seen"), s.status_at, s.now)
+            new = _Followed(RequestProgress(address.request_id or "", "seen"), s.status_at, s.now)
             followed = self._followed.setdefault(resource, new)
-            stands = followed.progress.state != "failed" and now_epoch_ms < address.order_until_ms
+            stands = followed.progress.state != "failed" and now_epoch_ms < address.request_until_ms
             if stands and (why := self._follow(s, address, followed)):
                 self._take_back(s, followed)
                 self._tell(followed, "failed", why)
@@ -81,7 +81,7 @@ class Orders:
         why_not = _why_not_now(s, followed.seen_at)
         if not why_not and not followed.top:
             followed.top = s.pacemaker.tops.get(resource, resource)
-            if address.order_force:
+            if address.request_force:
                 return self._lift(s, followed.top)
         chance = s.chances.get(resource, Chance())
         if followed.asked_at == NEVER:
@@ -138,7 +138,7 @@ class Orders:
         if state == followed.progress.state:
             return
         order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
-        followed.progress = OrderProgress(order, state, printable)
+        followed.progress = RequestProgress(order, state, printable)
         self._say("The operator's order goes on", order=order, state=state, detail=printable)
 
 
@@ -155,6 +155,8 @@ def _why_not_here(s: Sight, address: AddressStatus, since: float) -> str:
         return "Pacemaker's scheduler has not answered"
     if chance.could_run is None:
         return (
-            "" if address.order_force else f"it takes `force`, since it may fail: {chance.why_not}"
+            ""
+            if address.request_force
+            else f"it takes `force`, since it may fail: {chance.why_not}"
         )
     return "" if chance.could_run else chance.why_not or _NO

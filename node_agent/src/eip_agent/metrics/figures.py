@@ -114,12 +114,12 @@ def _of_address(s: Sight, resource: str) -> Iterator[Sample]:
     address = s.address(resource)
     if address is None:
         return
-    labels = {"resource": resource, "public_ip": address.public_ip}
+    labels = {"resource": resource, "public_ip": address.ip}
     if _is_current(s):
         yield "address_held", labels, address.holder == s.instance_id
         yield "address_term", {"resource": resource}, address.term
-    if s.public_ips is not None and address.shown_ip:
-        yield "address_associated", labels, address.public_ip in s.public_ips
+    if s.public_ips is not None and address.metadata_ip:
+        yield "address_associated", labels, address.ip in s.public_ips
 
 
 def _is_current(s: Sight) -> bool:

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from eip_contract.document import read_object
-from eip_contract.fields import INSTANCE_ID, IPV4
+from eip_contract.document import parse_json_object
+from eip_contract.fields import INSTANCE_ID_PATTERN, IPV4_PATTERN
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import Channel, ExchangeError
@@ -128,7 +128,7 @@ class MetadataService:
     def identity(self) -> Identity:
         """Who this instance is."""
         try:
-            document = read_object(self._session.get("dynamic/instance-identity/document"))
+            document = parse_json_object(self._session.get("dynamic/instance-identity/document"))
             region = _word(document, "region")
             identity = Identity(
                 instance_id=_word(document, "instanceId"),
@@ -141,7 +141,7 @@ class MetadataService:
             )
         except ValueError as error:
             raise ExchangeError("http", "the identity document cannot be read") from error
-        if not INSTANCE_ID.match(identity.instance_id):
+        if not INSTANCE_ID_PATTERN.match(identity.instance_id):
             raise ExchangeError("http", f"{identity.instance_id!a} is not an instance id")
         return identity
 
@@ -152,7 +152,7 @@ class MetadataService:
             found.update(
                 self._session.get(f"{_MACS}{mac.rstrip('/')}/public-ipv4s", missing="").split()
             )
-        return tuple(sorted(ip for ip in found if IPV4.match(ip)))
+        return tuple(sorted(ip for ip in found if IPV4_PATTERN.match(ip)))
 
     def interfaces(self) -> tuple[Interface, ...]:
         """All network interfaces of this instance."""
@@ -182,7 +182,7 @@ class MetadataService:
         if not role:
             raise ExchangeError("credentials", "this instance has no IAM role", ErrorCode.NO_ROLE)
         try:
-            raw = read_object(self._credential_session.get(_ROLES + role))
+            raw = parse_json_object(self._credential_session.get(_ROLES + role))
             if raw.get("Code", _SUCCESS) != _SUCCESS:
                 said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
                 code = _ROLE_ERRORS.get(str(raw["Code"]))

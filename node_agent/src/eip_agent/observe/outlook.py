@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Callable
 
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError
 from eip_agent.calls.outcome import Outcome
@@ -187,7 +187,7 @@ class Outlook:
 def _name_of(cib: ET.Element) -> str:
     """The name of the Corosync cluster, which Pacemaker copies into the CIB."""
     pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
-    return next(filter(NAME.match, (pair.get("value", "") for pair in pairs)), "unnamed")
+    return next(filter(NAME_PATTERN.match, (pair.get("value", "") for pair in pairs)), "unnamed")
 
 
 def _version_of(cib: str) -> list[str]:

@@ -9,7 +9,7 @@ import dataclasses
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 
-from eip_contract.fields import INSTANCE_ID, NAME
+from eip_contract.fields import INSTANCE_ID_PATTERN, NAME_PATTERN
 
 from eip_agent.observe.roles import OPERATION, UNDER_WAY, base_name, is_true, state_on, ways_in
 from eip_agent.remember.sight import PacemakerView
@@ -48,7 +48,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
         return PacemakerView(state="offline")
     listed = _members(root)
-    nodes = {name: node for name, node in listed.items() if NAME.match(name)}
+    nodes = {name: node for name, node in listed.items() if NAME_PATTERN.match(name)}
     own = _spelled(node_name, nodes)
     if not own:
         return PacemakerView(unreadable=_why_not_seen(node_name, root, listed))
@@ -89,7 +89,9 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
     view = dataclasses.replace(
         view,
         under_way=any(map(_is_under_way, root.iter("resource"))),
-        instances=tuple(filter(INSTANCE_ID.match, (v.partition("@")[0] for v in said.values()))),
+        instances=tuple(
+            filter(INSTANCE_ID_PATTERN.match, (v.partition("@")[0] for v in said.values()))
+        ),
         heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
     )
     return _with_resources(view, root, node_name, watched)

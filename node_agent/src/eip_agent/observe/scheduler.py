@@ -11,7 +11,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Mapping
 
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 from eip_contract.reason_code import ReasonCode
 
 from eip_agent.calls.commands import NoAnswerError, ask
@@ -170,7 +170,7 @@ class _Question:
         if not places:
             return (None, _MAYBE_PROMOTED) if hoped else ("", _STOPPED)
         place = min(places)
-        if not NAME.match(place):
+        if not NAME_PATTERN.match(place):
             message = "it would run on a node whose name no report can carry"
             return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
         fenced, why = self._fencers.fence(case)

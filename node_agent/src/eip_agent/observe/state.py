@@ -61,7 +61,7 @@ class State:
                 self._say(
                     "The control plane says who holds the address",
                     resource=address.resource,
-                    address=address.public_ip,
+                    address=address.ip,
                     holder=status.node_names.get(holder, holder) if status else holder,
                     term=address.term,
                 )
@@ -109,14 +109,14 @@ class State:
             table_id, seen = s.status.table_id, s.status.last_reports.get(s.instance_id, (0, 0))
             # A read may be older than the last one: nothing from before the start renews its word.
             counts = word.state == "started" and s.status_at > word.at and seen >= word.claim
-            came = address.phase == SETTLED and not word.public_ip and address.shown_ip
+            came = address.phase == SETTLED and not word.public_ip and address.metadata_ip
             first = word.unread or came
             if counts and (first or (word.term, word.table_id) != (address.term, table_id)):
                 new = dataclasses.replace(
                     word,
                     term=address.term,
                     table_id=table_id,
-                    public_ip=address.shown_ip if address.phase == SETTLED else word.public_ip,
+                    public_ip=address.metadata_ip if address.phase == SETTLED else word.public_ip,
                     granted_at=s.status_at,
                     unread=False,
                 )

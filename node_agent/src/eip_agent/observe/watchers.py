@@ -280,5 +280,5 @@ def _is_disputed(s: Sight) -> bool:
 def _is_missed(s: Sight, ips: tuple[str, ...]) -> bool:
     """Whether an address that is granted to this instance does not show here, or not yet."""
     addresses = s.status.addresses.values() if s.status else ()
-    mine = (address.shown_ip for address in addresses if address.holder == s.instance_id)
+    mine = (address.metadata_ip for address in addresses if address.holder == s.instance_id)
     return any(ip and ip not in ips for ip in mine)

@@ -10,7 +10,7 @@ import os
 from dataclasses import dataclass
 from typing import Callable
 
-from eip_contract.document import MALFORMED
+from eip_contract.document import PARSE_ERRORS
 from eip_contract.state_item import ClusterStatus, read_status
 
 from eip_agent.remember.board import Board
@@ -44,7 +44,7 @@ def read_last_known(path: str, cluster_id: str, files: Files = REAL_FILES) -> La
             return None
         status = read_status(raw["item"])
         return LastKnown(status, str(raw["instance_id"]), str(raw["region"]), int(raw["read_at"]))
-    except MALFORMED:
+    except PARSE_ERRORS:
         return None
 
 

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any
 
-from eip_contract.document import read_object
+from eip_contract.document import parse_json_object
 
 from eip_agent.remember.sight import Word
 
@@ -53,7 +53,9 @@ def read_json(path: str) -> dict[str, Any]:
     wary = os.O_NOFOLLOW | os.O_NONBLOCK
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | wary)) as file:
-            return read_object(file.read(_MOST_BYTES)) if os.path.isfile(file.fileno()) else {}
+            return (
+                parse_json_object(file.read(_MOST_BYTES)) if os.path.isfile(file.fileno()) else {}
+            )
     except (OSError, ValueError):
         return {}
 

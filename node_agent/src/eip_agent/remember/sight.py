@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.answer import Answer
-from eip_contract.fields import NAME
+from eip_contract.answer import Reply
+from eip_contract.fields import NAME_PATTERN
 from eip_contract.reason_code import ReasonCode
 from eip_contract.state_item import AddressStatus, ClusterStatus
 from eip_contract.vote import Ballot
@@ -205,20 +205,20 @@ class Sight:
     def orders(self) -> dict[str, AddressStatus]:
         """By resource, the addresses that an operator's order sends to this node."""
         addresses = self.status.addresses.values() if self.status else ()
-        mine = (each for each in addresses if each.order_target == self.instance_id)
-        return {each.resource: each for each in mine if NAME.match(each.order_id or "")}
+        mine = (each for each in addresses if each.request_target == self.instance_id)
+        return {each.resource: each for each in mine if NAME_PATTERN.match(each.request_id or "")}
 
-    def answer(self, resource: str) -> Answer | None:
+    def answer(self, resource: str) -> Reply | None:
         """The arbiter's answer to the last start here, as read since the resource agent's word."""
         word = self.words.get(resource, Word("stopped", NEVER))
         if self.status is None or self.status_at <= word.at:
             return None
-        return self.status.answer(self.instance_id, resource, word.claim)
+        return self.status.get_reply(self.instance_id, resource, word.claim)
 
-    def sentence(self, address: AddressStatus, answer: Answer) -> str:
+    def sentence(self, address: AddressStatus, answer: Reply) -> str:
         """An answer in words."""
         holder = self.holder_name(address) or "no node"
-        return answer.sentence(address.public_ip, holder)
+        return answer.format_message(address.ip, holder)
 
     def holder_name(self, address: AddressStatus) -> str:
         """The holder's node name where the control plane knows it, else its instance id."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 from eip_contract.report import NodeReport, ResourceState
 from eip_contract.state_item import SETTLED, AddressStatus
 from eip_contract.vote import LEASE_MS, Ballot
@@ -89,7 +89,7 @@ def cadence_seconds(
 def is_urgent(s: Sight, report: NodeReport) -> bool:
     """Whether an address may come, go or stay by this very report."""
     is_release = report.cause == "release"
-    return report.raises_alarm or is_release or _is_challenged(s) or _needs_answer(s)
+    return report.opens_challenge or is_release or _is_challenged(s) or _needs_answer(s)
 
 
 def _is_challenged(s: Sight) -> bool:
@@ -117,7 +117,7 @@ def ballot(s: Sight) -> Ballot | None:
 
 def _needs_answer(s: Sight) -> bool:
     said = ballot(s)
-    return said is not None and said.asks and not said.keeps
+    return said is not None and said.needs_vote and not said.keeps
 
 
 def is_heard(s: Sight, settings: Settings) -> bool:
@@ -151,7 +151,7 @@ def group_of(s: Sight, resource: str) -> str:
     if len(members) <= 1:
         return ""
     # A report cannot carry every name that Pacemaker allows.
-    return tops[resource] if NAME.match(tops[resource]) else min(members)
+    return tops[resource] if NAME_PATTERN.match(tops[resource]) else min(members)
 
 
 def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
@@ -167,7 +167,7 @@ def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
         state,
         could_run=chance.could_run,
         next_node=chance.next_node,
-        why_not=chance.why_not,
+        reason=chance.why_not,
         reason_code=chance.reason_code,
     )
 
@@ -178,7 +178,7 @@ def news(report: NodeReport) -> tuple[object, ...]:
         dataclasses.replace(report.pacemaker, dc=None),  # an election alone decides nothing
         tuple(suspect.node_name for suspect in report.suspects),
         tuple(
-            (name, dataclasses.replace(entry, for_ms=0, why_not=""))
+            (name, dataclasses.replace(entry, for_ms=0, reason=""))
             for name, entry in sorted(report.resources.items())
         ),
         report.awaiting,
@@ -216,7 +216,7 @@ def cause(before: NodeReport | None, report: NodeReport) -> str:
 
 
 def _order_state(report: NodeReport) -> tuple[str, str] | None:
-    return (report.order.id, report.order.state) if report.order else None
+    return (report.request.id, report.request.state) if report.request else None
 
 
 def _states(report: NodeReport) -> dict[str, str]:

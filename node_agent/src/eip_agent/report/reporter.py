@@ -11,7 +11,7 @@ from eip_contract.report import (
     MAX_NODES,
     MAX_PUBLIC_IPS,
     NodeReport,
-    Pacemaker,
+    PacemakerStatus,
     ResourceState,
     Suspect,
 )
@@ -70,7 +70,7 @@ class Reporter:
         plane takes in only what is newer than it has, so that this node would not be heard; nor
         would one that it has forgotten meanwhile.
         """
-        reports = {**s.status.former, **s.status.last_reports} if s.status else {}
+        reports = {**s.status.tombstones, **s.status.last_reports} if s.status else {}
         known = reports.get(s.instance_id, (0, 0))
         if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
             return False
@@ -157,7 +157,7 @@ class Reporter:
             observed_at_ms=int(self._system.time() * 1000),
             next_report_within_ms=int(within * 1000),
             cause="heartbeat",
-            pacemaker=Pacemaker(
+            pacemaker=PacemakerStatus(
                 state=s.pacemaker.state,
                 dc=s.pacemaker.dc,
                 quorate=s.pacemaker.quorate,
@@ -172,7 +172,7 @@ class Reporter:
             awaiting=pending,
             failing=contents.failing(s),
             public_ips=_shown(s),
-            order=self._orders.progress,
+            request=self._orders.progress,
             peers=tuple(sorted(s.peers)),
             corosync_cluster=s.corosync_cluster,
             followed=s.pacemaker.followed,
@@ -233,5 +233,5 @@ def _shown(s: Sight) -> tuple[str, ...] | None:
     """This instance's public addresses, the cluster's own first: a report has room for some."""
     if s.public_ips is None:
         return None
-    ours = {a.public_ip for a in s.status.addresses.values()} if s.status else set()
+    ours = {a.ip for a in s.status.addresses.values()} if s.status else set()
     return tuple(sorted(s.public_ips, key=lambda ip: ip not in ours)[:MAX_PUBLIC_IPS])

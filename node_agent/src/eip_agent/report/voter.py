@@ -59,7 +59,7 @@ class Lease:
         is_unheard = s.now - max(self._awaited_at, self._calm_at) > UNHEARD_SECONDS
         self._unheard_at = s.now if is_unheard else self._unheard_at
         vote = status.votes.get(s.instance_id) if status else None
-        word = vote.word if vote and vote.is_for(ballot) else ""
+        word = vote.state if vote and vote.is_for_ballot(ballot) else ""
         # A read may be older than the one before it.
         if word and heard >= self._heard:
             self._until = self._heard_at + LEASE_MS / 1000 if word in (LENT, KEPT) else NEVER
@@ -89,7 +89,7 @@ class Voter:
             try:
                 if not nobody_listens():
                     device, lease = Device(MODEL), Lease()
-                    while (nodes := configured_nodes()) or lease.ballot.asks:
+                    while (nodes := configured_nodes()) or lease.ballot.needs_vote:
                         self._vote(device, lease, nodes or _TWO)
                         self._voting.succeeded()
                     device.unregister()

@@ -11,13 +11,13 @@ from dataclasses import dataclass, field, replace
 
 from eip_contract.report import ReportRejected
 
-from eip_arbiter.arbitrate.narrating import named
+from eip_arbiter.arbitrate.narrating import describe_address
 from eip_arbiter.decision.history import TagChange
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Phase
 
 
 @dataclass(frozen=True, slots=True)
-class Agreement:
+class SyncPlan:
     """The addresses as they are to be, by resource.
 
     `changes`: of each what it is called, the address, and a sentence. `waits`: what of the tags is
@@ -26,15 +26,15 @@ class Agreement:
 
     addresses: Mapping[str, Address]
     changes: tuple[tuple[TagChange, Address, str], ...]
-    waits: tuple[str, ...]
+    tag_errors: tuple[str, ...]
 
 
-def agreed(
-    snapshot: Snapshot,
+def plan_sync(
+    snapshot: ClusterState,
     tagged: tuple[Address, ...],
     now_ms: int,
     elsewhere: Collection[str] = (),
-) -> Agreement:
+) -> SyncPlan:
     """What the state's addresses become by the tags.
 
     An address that has lost its tag stays: whether that was a mistake or on purpose only time
@@ -50,20 +50,20 @@ def agreed(
         ReportRejected: reason `ambiguous_address`: two addresses would displace each other, by
             the tags alone or beside what the state has.
     """
-    good = tuple(tag for tag in tagged if not tag.wrong_tags)
+    good = tuple(tag for tag in tagged if not tag.tag_errors)
     _refuse_doubles(snapshot.cluster_id, good)
     making = _Making(snapshot, good, now_ms, frozenset(a.allocation_id for a in tagged))
     making.waits += (
-        f"{tag.public_ip} is not taken up as it is tagged: {tag.wrong_tags}"
+        f"{tag.ip} is not taken up as it is tagged: {tag.tag_errors}"
         for tag in tagged
-        if tag.wrong_tags
+        if tag.tag_errors
     )
     making.keep_untagged(elsewhere)
     making.take_known()
     making.take_choice()
     making.reindex()
     making.add_new()
-    return Agreement(making.entries, tuple(making.changes), tuple(making.waits))
+    return SyncPlan(making.entries, tuple(making.changes), tuple(making.waits))
 
 
 @dataclass
@@ -74,7 +74,7 @@ class _Making:
     is in the state, and is only in `every_allocation`.
     """
 
-    snapshot: Snapshot
+    snapshot: ClusterState
     tagged: tuple[Address, ...]
     now_ms: int
     every_allocation: frozenset[str]
@@ -97,7 +97,9 @@ class _Making:
             if address.allocation_id not in elsewhere:
                 self.entries[resource] = address
             elif resource not in names:
-                sentence = f"{named(address)} is tagged for another cluster and leaves this one"
+                sentence = (
+                    f"{describe_address(address)} is tagged for another cluster and leaves this one"
+                )
                 self.changes.append((TagChange.REMOVED, address, sentence))
 
     def take_known(self) -> None:
@@ -107,11 +109,11 @@ class _Making:
             there = self.snapshot.addresses.get(tag.resource)
             mine = known.get(tag.allocation_id)
             if mine is not None and mine.resource == tag.resource:
-                is_same = (mine.interface_id, mine.foreign) == (tag.interface_id, tag.foreign)
+                is_same = (mine.interface_id, mine.is_foreign) == (tag.interface_id, tag.is_foreign)
                 self.entries[tag.resource] = mine if mine.rule or is_same else _exchanged(mine, tag)
             elif mine is not None:
                 _refuse_taken_name(self.snapshot.cluster_id, tag, there)
-                sentence = f"{named(mine)} is {tag.resource} from now on, by EC2's tags"
+                sentence = f"{describe_address(mine)} is {tag.resource} from now on, by EC2's tags"
                 self._change(TagChange.RENAMED, replace(mine, resource=tag.resource), sentence)
             elif there is not None and there.allocation_id not in self.every_allocation:
                 self._change(TagChange.EXCHANGED, _exchanged(there, tag), _of_exchange(there, tag))
@@ -124,7 +126,9 @@ class _Making:
             entry = self.entries.get(tag.resource)
             if entry is not None and entry.serve_without != tag.serve_without:
                 does = "may start without it" if tag.serve_without else "waits for it"
-                sentence = f"the service of {named(tag)} {does} from now on, by EC2's tags"
+                sentence = (
+                    f"the service of {describe_address(tag)} {does} from now on, by EC2's tags"
+                )
                 entry = replace(entry, serve_without=tag.serve_without)
                 self._change(TagChange.START_POLICY_CHANGED, entry, sentence)
 
@@ -137,13 +141,13 @@ class _Making:
         # One that has lost its tag, or that this list is too old to know of, keeps its place.
         taken = {e.private_ip_index for r, e in self.entries.items() if r not in names} - {None}
         self.waits += (
-            f"{named(tag)} is moved once private address number {tag.private_ip_index} is free"
+            f"{describe_address(tag)} is moved once private address number {tag.private_ip_index} is free"
             for _, tag in moved
             if tag.private_ip_index in taken
         )
         for entry, tag in moved if not self.waits else ():
             sentence = (
-                f"{named(tag)} belongs on its node's private address number {tag.private_ip_index} "
+                f"{describe_address(tag)} belongs on its node's private address number {tag.private_ip_index} "
                 "from now on, by EC2's tags"
             )
             self._change(TagChange.REINDEXED, _reindexed(entry, tag, self.now_ms), sentence)
@@ -160,19 +164,19 @@ class _Making:
         for tag in self.new:
             if tag.private_ip_index in taken:
                 self.waits.append(
-                    f"{named(tag)} is added once private address number {tag.private_ip_index} is "
-                    f"free, where {named(taken[tag.private_ip_index])} is"
+                    f"{describe_address(tag)} is added once private address number {tag.private_ip_index} is "
+                    f"free, where {describe_address(taken[tag.private_ip_index])} is"
                 )
             else:
                 self._change(
                     TagChange.ADDED,
                     replace(tag, term=term),
-                    f"{named(tag)} is tagged for this cluster",
+                    f"{describe_address(tag)} is tagged for this cluster",
                 )
 
     def _is_in_use(self, entry: Address) -> bool:
         """Whether it is tagged, or has lost its tag while a node still speaks of its resource."""
-        reports = (node.report for node in self.snapshot.own.values())
+        reports = (node.report for node in self.snapshot.verified_nodes.values())
         spoken_of = any(report and entry.resource in report.resources for report in reports)
         return entry.allocation_id in self.every_allocation or spoken_of
 
@@ -182,10 +186,10 @@ class _Making:
 
 
 def _of_exchange(known: Address, tag: Address) -> str:
-    if known.public_ip == tag.public_ip:
+    if known.ip == tag.ip:
         what = tag.allocation_id.partition(":")[0]  # what follows names the address once more
-        return f"{named(tag)} is {what} from now on, by EC2's tags"
-    return f"{tag.public_ip} takes the place of {known.public_ip} for {tag.resource}, by EC2's tags"
+        return f"{describe_address(tag)} is {what} from now on, by EC2's tags"
+    return f"{tag.ip} takes the place of {known.ip} for {tag.resource}, by EC2's tags"
 
 
 def _exchanged(known: Address, tag: Address) -> Address:
@@ -195,18 +199,18 @@ def _exchanged(known: Address, tag: Address) -> Address:
     the holder tells that it is not there. One that is in use outside the cluster inherits no grant.
     """
     return replace(
-        replace(known, holder=None, rule="", phase=Phase.SETTLED) if tag.foreign else known,
-        found_at_ms=tag.found_at_ms,
-        foreign=tag.foreign,
+        replace(known, holder=None, rule="", phase=Phase.SETTLED) if tag.is_foreign else known,
+        discovered_at_ms=tag.discovered_at_ms,
+        is_foreign=tag.is_foreign,
         allocation_id=tag.allocation_id,
-        public_ip=tag.public_ip,
+        ip=tag.ip,
         kind=tag.kind,
         association_id=tag.association_id,
         interface_id=tag.interface_id,
     )
 
 
-def _must_wait(snapshot: Snapshot, entry: Address, tag: Address, now_ms: int) -> str | None:
+def _must_wait(snapshot: ClusterState, entry: Address, tag: Address, now_ms: int) -> str | None:
     """Why another private address is not taken up yet, or None.
 
     All of a cluster wait for each other: taken up by halves, two addresses could have one place.
@@ -217,10 +221,10 @@ def _must_wait(snapshot: Snapshot, entry: Address, tag: Address, now_ms: int) ->
         why = "the cluster is paused"
     elif entry.phase is Phase.MOVING and now_ms < entry.deadline_ms:
         why = "it is being moved"
-    elif holder and holder.lacks(tag.private_ip_index):
+    elif holder and holder.interface_problem(tag.private_ip_index):
         why = f"{holder.name} has no such private address"
     tagged = f"is tagged eip-arbiter:private-ip-index={tag.private_ip_index}"
-    return f"{named(tag)} {tagged}, which waits: {why}" if why else None
+    return f"{describe_address(tag)} {tagged}, which waits: {why}" if why else None
 
 
 def _reindexed(entry: Address, tag: Address, now_ms: int) -> Address:
@@ -240,8 +244,8 @@ def _refuse_taken_name(cluster_id: str, tag: Address, there: Address | None) -> 
     if there is not None and there.allocation_id != tag.allocation_id:
         raise ReportRejected(
             "ambiguous_address",
-            f"{tag.public_ip} of cluster {cluster_id} is tagged eip-arbiter:resource="
-            f"{tag.resource}, which is {there.public_ip} in the state; give it another name",
+            f"{tag.ip} of cluster {cluster_id} is tagged eip-arbiter:resource="
+            f"{tag.resource}, which is {there.ip} in the state; give it another name",
         )
 
 
@@ -257,7 +261,7 @@ def _refuse_doubles(cluster_id: str, tagged: tuple[Address, ...]) -> None:
     )
     for tag, of in by_tag:
         doubled = [
-            address.public_ip
+            address.ip
             for address, value in zip(tagged, of, strict=True)
             if value is not None and of.count(value) > 1
         ]

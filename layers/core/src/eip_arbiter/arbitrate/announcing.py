@@ -10,40 +10,40 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from eip_arbiter.decision.policy import DRIFT_RULE
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Node
 
 SOURCE = "eip-arbiter"
 """The `source` of every announcement; nodes cannot use it, their policy names another one."""
 SCHEMA_VERSION = 2
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
-PROBLEM_BEGAN, PROBLEM_ENDED = "Problem Began", "Problem Ended"
-TOLD_MOVES = (3, 10, 100, 1_000, 10_000)
+PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Began", "Problem Ended"
+EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
 """Of many moves in a row, people hear of these. The others are `quiet`: on the bus only."""
 
 
 @dataclass(frozen=True, slots=True)
-class Announcement:
+class Notification:
     """One event: its `detail-type`, and its detail as JSON has it."""
 
-    kind: str
+    detail_type: str
     detail: dict[str, Any]
 
 
-class Announcer(Protocol):
+class Notifier(Protocol):
     """Where announcements go. Neither method raises for a service that is out of reach."""
 
-    def announce(self, announcement: Announcement) -> None:
+    def enqueue(self, announcement: Notification) -> None:
         """Takes one in; nothing is sent yet."""
         ...
 
-    def send(self) -> bool:
+    def flush(self) -> bool:
         """Sends what was taken in since; False if any of it was lost, which is logged."""
         ...
 
 
-def address_moved(
-    snapshot: Snapshot, address: Address, came_from: str | None, reason: str
-) -> Announcement:
+def build_move_notification(
+    snapshot: ClusterState, address: Address, came_from: str | None, reason: str
+) -> Notification:
     """The address is settled on another node, or on the same one again.
 
     Args:
@@ -57,12 +57,12 @@ def address_moved(
     way = f"from {before.name} to" if before else "to"
     way = "back to" if before is holder or address.rule == DRIFT_RULE else way
     reason = reason or "EC2 carried out an earlier decision only now"
-    at_ms, count = snapshot.addresses[address.resource].changed_at_ms, address.moves_in_a_row
-    often = f" It has moved {count} times in a row." if count >= TOLD_MOVES[0] else ""
+    at_ms, count = snapshot.addresses[address.resource].changed_at_ms, address.consecutive_failovers
+    often = f" It has moved {count} times in a row." if count >= EMAILED_FAILOVER_COUNTS[0] else ""
     detail = {
         "cluster_id": snapshot.cluster_id,
         "resource": address.resource,
-        "public_ip": address.public_ip,
+        "public_ip": address.ip,
         "address_kind": address.kind,
         "holder": _node(holder),
         "from": _node(before),
@@ -70,12 +70,12 @@ def address_moved(
         "rule": address.rule,
         "at_ms": at_ms,
         "duration_ms": at_ms - address.changed_at_ms,
-        "sentence": f"{snapshot.cluster_id}: {address.public_ip} moved {way} {holder.name}.",
+        "sentence": f"{snapshot.cluster_id}: {address.ip} moved {way} {holder.name}.",
         "why": f"Reason: {reason}.{often}",
         "runbook": "an-address-moved",
     }
-    is_quiet = often and count not in TOLD_MOVES
-    return Announcement(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
+    is_quiet = often and count not in EMAILED_FAILOVER_COUNTS
+    return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
 
 
 def _node(node: Node | None) -> dict[str, str] | None:

@@ -41,14 +41,14 @@ class _Sender:
 
 
 @dataclass
-class Intake:
+class ReportLimiter:
     """Decides by the envelope alone; `clock` gives milliseconds since the epoch."""
 
     clock: Callable[[], int]
     tell: Tell
     _senders: dict[str, _Sender] = field(default_factory=dict)
 
-    def drops(self, report: NodeReport) -> bool:
+    def should_drop(self, report: NodeReport) -> bool:
         """Whether this report is dropped."""
         sender = self._sender(report.instance_id)
         before, current = sender.newest, (report.incarnation, report.seq)
@@ -60,7 +60,7 @@ class Intake:
         sender.newest = current
         return self._is_too_much(sender, sent, f"reports of {report.instance_id}")
 
-    def is_told(self, source: str) -> bool:
+    def should_log_rejection(self, source: str) -> bool:
         """Whether one more rejected event of this source has a line of its own."""
         return not self._is_too_much(self._sender(source), 1, f"rejected events of {source}")
 

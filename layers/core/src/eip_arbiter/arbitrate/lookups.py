@@ -45,7 +45,7 @@ class _Lookup:
 
 
 @dataclass
-class Lookups:
+class DescribeBackoff:
     """The last lookup of each instance, the newest last. Times are the arbiter's, in ms."""
 
     _last: dict[str, _Lookup] = field(default_factory=dict)

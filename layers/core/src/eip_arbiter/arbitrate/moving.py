@@ -6,15 +6,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Node
 from eip_arbiter.floating_ips import FloatingIps
 from eip_arbiter.ports import (
-    NO_TIME_LEFT,
-    NOT_ALLOWED,
-    NOT_FREE,
+    ALREADY_ASSOCIATED,
+    DEADLINE_TOO_NEAR,
+    UNAUTHORIZED,
     Association,
+    Ec2Error,
     FailureKind,
-    MoveFailedError,
 )
 
 TELLING_MS = 500
@@ -37,7 +37,7 @@ TOLD_MS = 15_000
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
+class MoveResult:
     """Where an address is by now, and whether that took a call of ours."""
 
     association: Association
@@ -54,7 +54,7 @@ class Mover:
     ends_at_ms: int | None = None
     """When Lambda ends this invocation: then nobody would say that the address was not moved."""
 
-    def place(self, snapshot: Snapshot, address: Address, *, look: bool) -> Placed:
+    def move(self, snapshot: ClusterState, address: Address, *, look: bool) -> MoveResult:
         """The EC2 calls of a move.
 
         Args:
@@ -68,17 +68,17 @@ class Mover:
             MoveFailedError: EC2 did not do it, or the time left does not cover the call.
         """
         node = snapshot.nodes[address.holder or ""]
-        lacks = node.lacks(address.private_ip_index)
+        lacks = node.interface_problem(address.private_ip_index)
         if lacks:
-            raise MoveFailedError("NoPrivateAddress", f"{node.name} {lacks}", FailureKind.NOT_SENT)
+            raise Ec2Error("NoPrivateAddress", f"{node.name} {lacks}", FailureKind.NOT_SENT)
         private_ip = node.private_ip(address.private_ip_index)
         recorded_there = address.interface_id == node.interface_id
         found = self._find(address, private_ip) if look and recorded_there else None
         if found:
-            return Placed(found, called=False)
+            return MoveResult(found, called=False)
         self._check_time_left(address)
         association_id = self._associate(address, node, private_ip)
-        return Placed(Association(association_id, node.interface_id, private_ip), called=True)
+        return MoveResult(Association(association_id, node.interface_id, private_ip), called=True)
 
     def _associate(self, address: Address, node: Node, private_ip: str) -> str:
         """The call that moves an address; where EC2 cannot do it for long, its way out of that.
@@ -100,15 +100,15 @@ class Mover:
         is_elsewhere = (
             is_elastic and address.association_id and address.interface_id != interface_id
         )
-        place = address.allocation_id, interface_id, private_ip, node.sole_instance
-        is_its_turn = lasts_ms // self.policy.move_ms % 2 == 0
+        place = address.allocation_id, interface_id, private_ip, node.instance_id_if_unambiguous
+        is_its_turn = lasts_ms // self.policy.move_timeout_ms % 2 == 0
         if could_not and is_elsewhere and is_its_turn and self._take_off(address):
-            take = node.would_lose(address.private_ip_index) is not None
+            take = node.displaced_elastic_ip(address.private_ip_index) is not None
             try:
                 return self.floating_ips.associate(*place, take=take, told=True)
-            except MoveFailedError as error:
+            except Ec2Error as error:
                 # It may be with this very node, by an earlier call of this move that got no answer.
-                found = self._look(address) if error.code == NOT_FREE else None
+                found = self._look(address) if error.code == ALREADY_ASSOCIATED else None
                 if found and (found.interface_id, found.private_ip) == (interface_id, private_ip):
                     return found.association_id
                 raise
@@ -119,8 +119,8 @@ class Mover:
         is_off = True
         try:
             self.floating_ips.disassociate(address.association_id or "")
-        except MoveFailedError as error:
-            if error.code != NOT_ALLOWED:
+        except Ec2Error as error:
+            if error.code != UNAUTHORIZED:
                 raise
             is_off = False
         self._check_time_left(address)
@@ -130,7 +130,7 @@ class Mover:
         self._check_function_time_left(address)
         try:
             return self.floating_ips.locate(address.allocation_id, after_ms)
-        except MoveFailedError as error:
+        except Ec2Error as error:
             if error.kind is not FailureKind.THROTTLED:
                 # A read changes nothing, and its failure says nothing about the target node.
                 error.kind = FailureKind.NOT_SENT
@@ -168,7 +168,7 @@ class Mover:
         if self.clock() + self.policy.ec2_call_ms > address.deadline_ms:
             # EC2 was not asked, so nothing can land: the next try need not wait for the deadline.
             text = "the time left does not cover the call"
-            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
+            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
         self._check_function_time_left(address)
 
     def _check_function_time_left(self, address: Address) -> None:
@@ -181,8 +181,8 @@ class Mover:
         Raises:
             MoveFailedError: Lambda might end the function during the call.
         """
-        is_resumed = address.deadline_ms > address.changed_at_ms + self.policy.move_ms
+        is_resumed = address.deadline_ms > address.changed_at_ms + self.policy.move_timeout_ms
         needed_ms = (RESUMED_CALL_MS if is_resumed else self.policy.ec2_call_ms) + TELLING_MS
         if self.ends_at_ms is not None and self.clock() + needed_ms > self.ends_at_ms:
             text = "the function's time left does not cover the call"
-            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
+            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)

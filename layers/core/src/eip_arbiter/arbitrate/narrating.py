@@ -7,49 +7,49 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Phase, Snapshot
-from eip_arbiter.ports import NO_TIME_LEFT
+from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Phase
+from eip_arbiter.ports import DEADLINE_TOO_NEAR
 
-_IN_WORDS = {NO_TIME_LEFT: "the function had no time left"}
+_IN_WORDS = {DEADLINE_TOO_NEAR: "the function had no time left"}
 """For codes that are not EC2's."""
-EVERY_RESOURCE = "*"
+ALL_RESOURCES = "*"
 """The resource of a line of history that is about the whole cluster; no resource has this name."""
 
 
-def moment(at_ms: int) -> str:
+def format_timestamp(at_ms: int) -> str:
     """A time of the arbiter's clock as people write it, in UTC."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def fields(snapshot: Snapshot, address: Address) -> dict[str, str | int]:
+def build_log_fields(snapshot: ClusterState, address: Address) -> dict[str, str | int]:
     """What machines read beside the sentence."""
     return {
         "cluster": snapshot.cluster_id,
         "resource": address.resource,
-        "public_ip": address.public_ip,
+        "public_ip": address.ip,
         "holder": address.holder or "",
         "term": address.term,
         "phase": address.phase.value,
     }
 
 
-def named(address: Address) -> str:
+def describe_address(address: Address) -> str:
     """The address as sentences name it."""
-    return f"{address.public_ip} ({address.resource})"
+    return f"{address.ip} ({address.resource})"
 
 
-def where(snapshot: Snapshot, address: Address) -> str:
+def describe_placement(snapshot: ClusterState, address: Address) -> str:
     """Where an address is, for a sentence."""
     if address.holder is None:
-        return f"{named(address)} is on no node"
+        return f"{describe_address(address)} is on no node"
     name = snapshot.nodes[address.holder].name
     state = "is being moved to" if address.phase is Phase.MOVING else "is on"
-    return f"{named(address)} {state} {name}"
+    return f"{describe_address(address)} {state} {name}"
 
 
-def line(
-    snapshot: Snapshot,
+def build_entry(
+    snapshot: ClusterState,
     address: Address | None,
     at_ms: int,
     rule: str,
@@ -72,25 +72,27 @@ def line(
     return HistoryEntry(
         cluster_id=snapshot.cluster_id,
         version=snapshot.version + 1,
-        resource=address.resource if address else EVERY_RESOURCE,
+        resource=address.resource if address else ALL_RESOURCES,
         term=address.term if address else 0,
         at_ms=at_ms,
         kind=kind,
-        text=text,
-        evidence=evidence(snapshot),
+        message=text,
+        evidence=build_evidence(snapshot),
         rule=rule,
         facts=facts,
     )
 
 
-def aside(
-    snapshot: Snapshot, at_ms: int, rule: str, text: str, facts: HistoryFacts = NO_FACTS
+def build_standalone_entry(
+    snapshot: ClusterState, at_ms: int, rule: str, text: str, facts: HistoryFacts = NO_FACTS
 ) -> HistoryEntry:
     """A line about the whole cluster that tells of no change of its state."""
-    return replace(line(snapshot, None, at_ms, rule, text, facts=facts), version=snapshot.version)
+    return replace(
+        build_entry(snapshot, None, at_ms, rule, text, facts=facts), version=snapshot.version
+    )
 
 
-def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
+def mark_delayed(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
     """The line of the grant in force says that EC2 did not do it; others stay."""
     its_own = entry.kind != "note" and (entry.resource, entry.term, entry.at_ms) == (
         address.resource,
@@ -101,10 +103,10 @@ def not_at_once(entry: HistoryEntry, address: Address, code: str) -> HistoryEntr
         return entry
     suffix = f" (not done at once: {_IN_WORDS.get(code, code)})"
     facts = replace(entry.facts, reason=entry.facts.reason + suffix)
-    return replace(entry, text=entry.text + suffix, facts=facts)
+    return replace(entry, message=entry.message + suffix, facts=facts)
 
 
-def evidence(snapshot: Snapshot) -> str:
+def build_evidence(snapshot: ClusterState) -> str:
     """The reports that were known, by instance id, as JSON for people and machines."""
     return json.dumps(
         {
@@ -112,13 +114,13 @@ def evidence(snapshot: Snapshot) -> str:
                 "node": node.name,
                 "report": f"{node.report.incarnation}.{node.report.seq}",
                 "received_at_ms": node.report.received_at_ms,
-                "late_ms": node.report.late_ms,
+                "late_ms": node.report.delay_ms,
                 "pacemaker": node.report.pacemaker_state,
                 "healthy": not node.report.failing,
                 "members": node.report.members,
                 "suspects": sorted(node.report.suspects),
                 "resources": {r: s.state for r, s in node.report.resources.items()},
-                "ec2": node.ec2.state if node.ec2 else None,
+                "ec2": node.ec2_event.state if node.ec2_event else None,
             }
             for node in snapshot.nodes.values()
             if node.report

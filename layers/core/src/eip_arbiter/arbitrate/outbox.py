@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
-from eip_arbiter.ports import Store, StoreUnansweredError, Telemetry
+from eip_arbiter.decision.snapshot import ClusterState, HistoryEntry
+from eip_arbiter.ports import Store, StoreError, Telemetry
 
 
 @dataclass(frozen=True)
@@ -19,28 +19,28 @@ class Outbox:
     store: Store
     telemetry: Telemetry
 
-    def tell(self, snapshot: Snapshot, lines: Collection[HistoryEntry]) -> Snapshot:
+    def flush(self, snapshot: ClusterState, lines: Collection[HistoryEntry]) -> ClusterState:
         """Puts waiting lines into the history; returns the snapshot without them."""
-        return self.drop(snapshot, self.put(lines))
+        return self.remove(snapshot, self.write_history(lines))
 
-    def put(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
+    def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
         """The versions of those lines that are in the history now; the others go on waiting."""
         told: list[int] = []
         try:
             for line in lines:
                 self.store.append_history(line)
                 told.append(line.version)
-        except StoreUnansweredError as error:
+        except StoreError as error:
             self.telemetry.failed(f"a line of history waits: {error}")
         return tuple(told)
 
-    def drop(self, snapshot: Snapshot, told: Collection[int]) -> Snapshot:
+    def remove(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
         """Ends the waiting of lines that were told."""
         if not told:
             return snapshot
         try:
-            self.store.drop_waiting(snapshot.cluster_id, told)
-        except StoreUnansweredError as error:
+            self.store.remove_from_outbox(snapshot.cluster_id, told)
+        except StoreError as error:
             self.telemetry.failed(f"a line of history will be told again: {error}")
-        left = tuple(line for line in snapshot.waiting if line.version not in told)
-        return replace(snapshot, waiting=left)
+        left = tuple(line for line in snapshot.outbox if line.version not in told)
+        return replace(snapshot, outbox=left)

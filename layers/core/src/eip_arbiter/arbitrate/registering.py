@@ -12,18 +12,18 @@ from dataclasses import dataclass, replace
 
 from eip_contract.report import NodeReport, ReportRejected
 
-from eip_arbiter.arbitrate.agreeing import agreed
+from eip_arbiter.arbitrate.agreeing import plan_sync
 from eip_arbiter.arbitrate.lookups import NotTaggedError
-from eip_arbiter.arbitrate.narrating import line
+from eip_arbiter.arbitrate.narrating import build_entry
 from eip_arbiter.decision import claims, members
 from eip_arbiter.decision.history import HistoryFacts, TagChange
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import Address, HistoryEntry, Node, Phase, Snapshot
-from eip_arbiter.ports import Committed, Inventory, MoveFailedError, Store, Telemetry
+from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Node, Phase
+from eip_arbiter.ports import Committed, Ec2Error, Inventory, Store, Telemetry
 
 
 @dataclass(frozen=True)
-class Registry:
+class Discovery:
     """Makes the state agree with EC2's tags. A lost race is left to the next look."""
 
     store: Store
@@ -42,7 +42,7 @@ class Registry:
             MoveFailedError: EC2 did not answer; nothing was changed.
         """
         cluster_id, instance_id = report.cluster_id, report.instance_id
-        found = self.inventory.node(instance_id)
+        found = self.inventory.describe_node(instance_id)
         if found is None or found[0] != cluster_id:
             if found is not None:
                 self._leave(cluster_id, instance_id, found[0])
@@ -50,25 +50,29 @@ class Registry:
                 f"{instance_id} is not tagged eip-arbiter:cluster={cluster_id}",
                 found[0] if found else None,
             )
-        tagged = self.inventory.addresses(cluster_id)
+        tagged = self.inventory.describe_addresses(cluster_id)
         if not tagged:
             raise ReportRejected(
                 "unknown_cluster", f"no address is tagged eip-arbiter:cluster={cluster_id}"
             )
-        before = self.store.read(cluster_id) or Snapshot(cluster_id, 0)
+        before = self.store.read(cluster_id) or ClusterState(cluster_id, 0)
         if not before.addresses:
-            agreed(before, tagged, self.clock())  # A double is refused before anything is written.
+            plan_sync(
+                before, tagged, self.clock()
+            )  # A double is refused before anything is written.
         of_cluster = (*tagged, *before.addresses.values())
-        node = replace(_for_cluster(found[1], of_cluster), registered_for=report.incarnation)
-        tagged = self.located(before, tagged, node)
-        good = tuple(address for address in tagged if not address.wrong_tags)
+        node = replace(
+            _for_cluster(found[1], of_cluster), registered_incarnation=report.incarnation
+        )
+        tagged = self.mark_addresses_in_use(before, tagged, node)
+        good = tuple(address for address in tagged if not address.tag_errors)
         if not good and not before.addresses:
-            why = "; ".join(f"{address.public_ip}: {address.wrong_tags}" for address in tagged)
+            why = "; ".join(f"{address.ip}: {address.tag_errors}" for address in tagged)
             raise ReportRejected("unknown_cluster", f"no address can be taken as tagged: {why}")
         former = self.store.register(cluster_id, node, () if before.addresses else good)
         self.telemetry.decided(
             "registered",
-            f"{report.node_name} joins with {', '.join(a.public_ip for a in tagged)} in view"
+            f"{report.node_name} joins with {', '.join(a.ip for a in tagged)} in view"
             + _losses(report.node_name, node, tagged)
             + _wrong_tags(node, *tagged),
             cluster=cluster_id,
@@ -77,17 +81,17 @@ class Registry:
         if former and former != cluster_id and (left := self.store.read(former)):
             # A tag may be a typo. Only this ends a membership: its agent reports elsewhere too.
             left = self._take_out(left, {instance_id: cluster_id})
-            self.admit(left, members.without(left, (instance_id,)))
+            self.save_membership(left, members.remove_terminated(left, (instance_id,)))
         snapshot = self.store.read(cluster_id)
         if snapshot is not None:
             snapshot = self._agree_as_far_as_possible(snapshot, tagged)
             # Those whom a new node replaces may have gone without an event.
-            is_new = instance_id not in snapshot.own
+            is_new = instance_id not in snapshot.verified_nodes
             heard = [i for i, n in snapshot.nodes.items() if claims.is_fresh(n, self.clock())]
             alive = heard if is_new else snapshot.membership.members
             self._forget_terminated(self._agree_members(snapshot, alive))
 
-    def admit(self, snapshot: Snapshot, membership: Membership) -> Snapshot:
+    def save_membership(self, snapshot: ClusterState, membership: Membership) -> ClusterState:
         """Writes who belongs to the cluster, where that has changed."""
         if membership == snapshot.membership:
             return snapshot
@@ -96,43 +100,51 @@ class Registry:
             return snapshot
         sentence = f"the members are {', '.join(membership.members) or 'all terminated'}"
         self.telemetry.decided("members", sentence, cluster=snapshot.cluster_id)
-        return outcome.snapshot
+        return outcome.state
 
-    def _agree_members(self, snapshot: Snapshot, alive: Collection[str]) -> Snapshot:
+    def _agree_members(self, snapshot: ClusterState, alive: Collection[str]) -> ClusterState:
         """Asks EC2 about the other members: one stays until it is terminated, tagged or not."""
-        doubted, gone = [i for i in members.without(snapshot).members if i not in alive], []
-        with contextlib.suppress(MoveFailedError):  # the watch asks again
-            gone = [i for i in doubted if self.inventory.node(i) is None]
-        return self.admit(snapshot, members.without(snapshot, gone))
+        doubted, gone = (
+            [i for i in members.remove_terminated(snapshot).members if i not in alive],
+            [],
+        )
+        with contextlib.suppress(Ec2Error):  # the watch asks again
+            gone = [i for i in doubted if self.inventory.describe_node(i) is None]
+        return self.save_membership(snapshot, members.remove_terminated(snapshot, gone))
 
-    def located(
-        self, snapshot: Snapshot, tagged: tuple[Address, ...], *joining: Node
+    def mark_addresses_in_use(
+        self, snapshot: ClusterState, tagged: tuple[Address, ...], *joining: Node
     ) -> tuple[Address, ...]:
         """Marks what was never granted and is in use: tags alone must not take it from there."""
         nodes, found = (*snapshot.nodes.values(), *joining), []
-        granted = {a.public_ip for a in snapshot.addresses.values() if a.rule}
+        granted = {a.ip for a in snapshot.addresses.values() if a.rule}
         for tag in tagged:
-            is_new = tag.interface_id and tag.public_ip not in granted
-            places = tag.places_beside(nodes) if is_new else set()
-            foreign = bool(places and places - self.inventory.siblings(snapshot.cluster_id, nodes))
-            found.append(replace(tag, found_at_ms=self.clock() if is_new else 0, foreign=foreign))
+            is_new = tag.interface_id and tag.ip not in granted
+            places = tag.targets_excluding(nodes) if is_new else set()
+            foreign = bool(
+                places
+                and places - self.inventory.find_sibling_interfaces(snapshot.cluster_id, nodes)
+            )
+            found.append(
+                replace(tag, discovered_at_ms=self.clock() if is_new else 0, is_foreign=foreign)
+            )
         return tuple(found)
 
     def _agree_as_far_as_possible(
-        self, snapshot: Snapshot, tagged: tuple[Address, ...]
-    ) -> Snapshot:
+        self, snapshot: ClusterState, tagged: tuple[Address, ...]
+    ) -> ClusterState:
         """A wrong tag on one address must not keep a node out that another one may need."""
         try:
-            return self.agree(snapshot, tagged)[0]
+            return self.sync_addresses(snapshot, tagged)[0]
         except ReportRejected as refused:
             self.telemetry.failed(
                 f"the addresses stay as they are: {refused}", cluster=snapshot.cluster_id
             )
             return snapshot
 
-    def agree(
-        self, snapshot: Snapshot, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
-    ) -> tuple[Snapshot, tuple[str, ...]]:
+    def sync_addresses(
+        self, snapshot: ClusterState, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
+    ) -> tuple[ClusterState, tuple[str, ...]]:
         """Makes the cluster's addresses agree with EC2's tags, in one write.
 
         Args:
@@ -146,23 +158,23 @@ class Registry:
         Raises:
             ReportRejected: reason `ambiguous_address`; nothing was changed.
         """
-        plan = agreed(snapshot, tagged, self.clock(), elsewhere)
+        plan = plan_sync(snapshot, tagged, self.clock(), elsewhere)
         if plan.addresses == snapshot.addresses:
-            return snapshot, plan.waits
+            return snapshot, plan.tag_errors
         outcome = self.store.readdress(snapshot, plan.addresses)
         if not isinstance(outcome, Committed):
-            return snapshot, plan.waits
+            return snapshot, plan.tag_errors
         resources = {a.allocation_id: a.resource for a in snapshot.addresses.values()}
         for change, address, sentence in plan.changes:
             before = resources[address.allocation_id] if change is TagChange.RENAMED else ""
             facts = HistoryFacts(tag_change=change, previous_resource=before)
             self.telemetry.decided(change.value, sentence, cluster=snapshot.cluster_id)
             self.store.append_history(self._line(snapshot, address, sentence, facts))
-        return outcome.snapshot, plan.waits
+        return outcome.state, plan.tag_errors
 
-    def agree_nodes(
-        self, snapshot: Snapshot, instances: Mapping[str, tuple[str, Node]]
-    ) -> Snapshot:
+    def sync_nodes(
+        self, snapshot: ClusterState, instances: Mapping[str, tuple[str, Node]]
+    ) -> ClusterState:
         """Takes up what EC2 says of the nodes now, and takes out who belongs elsewhere.
 
         EC2's list by tag may lag behind, so one who is not in it is asked about by its id. One that
@@ -180,17 +192,20 @@ class Registry:
         addresses = tuple(snapshot.addresses.values())
         for node in snapshot.nodes.values():
             found = instances.get(node.instance_id)
-            if found is None and not (node.ec2 and node.ec2.state == "terminated"):
-                found = self.inventory.node(node.instance_id)
+            if found is None and not (node.ec2_event and node.ec2_event.state == "terminated"):
+                found = self.inventory.describe_node(node.instance_id)
             if found is None:
                 continue
-            now = replace(_for_cluster(found[1], addresses), registered_for=node.registered_for)
+            now = replace(
+                _for_cluster(found[1], addresses),
+                registered_incarnation=node.registered_incarnation,
+            )
             if found[0] != snapshot.cluster_id:
-                if not members.needs_no_tag(snapshot, node, found[0], self.clock()):
+                if not members.is_kept_without_tag(snapshot, node, found[0], self.clock()):
                     gone[node.instance_id] = found[0]
                     continue
-                now = replace(now, wrong_tags=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
-            if now != replace(node, report=None, alarm_since_ms=None, ec2=None):
+                now = replace(now, tag_errors=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
+            if now != replace(node, report=None, challenge_since_ms=None, ec2_event=None):
                 self.store.register(snapshot.cluster_id, now, ())
                 changed = True
                 self.telemetry.decided(
@@ -210,10 +225,14 @@ class Registry:
         """Takes a node out of a cluster, if it is still registered there."""
         snapshot = self.store.read(cluster_id)
         node = snapshot.nodes.get(instance_id) if snapshot else None
-        if snapshot and node and not members.needs_no_tag(snapshot, node, belongs_to, self.clock()):
+        if (
+            snapshot
+            and node
+            and not members.is_kept_without_tag(snapshot, node, belongs_to, self.clock())
+        ):
             self._take_out(snapshot, {instance_id: belongs_to})
 
-    def _take_out(self, snapshot: Snapshot, gone: Mapping[str, str]) -> Snapshot:
+    def _take_out(self, snapshot: ClusterState, gone: Mapping[str, str]) -> ClusterState:
         """Forgets nodes that EC2 says belong to another cluster, or to none ("").
 
         What one of them holds is with nobody then. No EC2 call is made: the address stays on the
@@ -234,7 +253,7 @@ class Registry:
             self._line(
                 snapshot,
                 a,
-                f"{told[a.holder]}, and {a.public_ip} ({a.resource}) is with nobody",
+                f"{told[a.holder]}, and {a.ip} ({a.resource}) is with nobody",
                 HistoryFacts(node=snapshot.nodes[a.holder].name, tag_change=TagChange.NODE_REMOVED),
             )
             for a in snapshot.addresses.values()
@@ -251,18 +270,18 @@ class Registry:
         for entry in lines:
             self.store.append_history(entry)
         if lines:
-            self.store.drop_waiting(snapshot.cluster_id, [lines[0].version])
-        return outcome.snapshot
+            self.store.remove_from_outbox(snapshot.cluster_id, [lines[0].version])
+        return outcome.state
 
     def _line(
-        self, snapshot: Snapshot, address: Address, text: str, facts: HistoryFacts
+        self, snapshot: ClusterState, address: Address, text: str, facts: HistoryFacts
     ) -> HistoryEntry:
         """A line of history about an address that tags changed, not a decision."""
-        return line(snapshot, address, self.clock(), "tags", text, facts=facts)
+        return build_entry(snapshot, address, self.clock(), "tags", text, facts=facts)
 
-    def _forget_terminated(self, snapshot: Snapshot) -> None:
+    def _forget_terminated(self, snapshot: ClusterState) -> None:
         """A cluster whose instances are replaced again and again must not grow for ever."""
-        gone = departed(snapshot)
+        gone = list_removable_nodes(snapshot)
         if gone and isinstance(self.store.forget(snapshot, gone), Committed):
             self.telemetry.decided(
                 "forgotten",
@@ -271,7 +290,7 @@ class Registry:
             )
 
 
-def _belongs_elsewhere(snapshot: Snapshot, instance_id: str, belongs_to: str) -> str:
+def _belongs_elsewhere(snapshot: ClusterState, instance_id: str, belongs_to: str) -> str:
     tag = f"is tagged eip-arbiter:cluster={belongs_to}" if belongs_to else "lost its tag"
     name = snapshot.nodes[instance_id].name
     return f"{name} ({instance_id}) {tag}: it has no say in {snapshot.cluster_id} now"
@@ -283,23 +302,27 @@ def _for_cluster(node: Node, addresses: Collection[Address]) -> Node:
     They are not among its own, wherever EC2 last saw them. Whether it takes packets for any address
     matters only to one that belongs to no private address.
     """
-    of_cluster = {address.public_ip for address in addresses}
+    of_cluster = {address.ip for address in addresses}
     own = {place: ip for place, ip in node.own_elastic_ips.items() if ip not in of_cluster}
     is_asked = any(address.private_ip_index is None for address in addresses)
-    return replace(node, own_elastic_ips=own, takes_any=node.takes_any and is_asked)
+    return replace(
+        node, own_elastic_ips=own, source_dest_check_off=node.source_dest_check_off and is_asked
+    )
 
 
 def _losses(name: str, node: Node, addresses: Collection[Address]) -> str:
     """What a move to this node would cost somebody, in words; "" for nothing."""
-    lost = sorted({own for a in addresses if (own := node.would_lose(a.private_ip_index))})
+    lost = sorted(
+        {own for a in addresses if (own := node.displaced_elastic_ip(a.private_ip_index))}
+    )
     return f"; {name} would lose its own Elastic IP {', '.join(lost)}" if lost else ""
 
 
 def _wrong_tags(node: Node, *addresses: Address) -> str:
     """Which tags cannot be taken as they are; "" for none."""
     wrong = [
-        node.wrong_tags,
-        *(f"{a.public_ip}: {a.wrong_tags}" for a in addresses if a.wrong_tags),
+        node.tag_errors,
+        *(f"{a.ip}: {a.tag_errors}" for a in addresses if a.tag_errors),
     ]
     return "".join(f"; {text}" for text in wrong if text)
 
@@ -310,12 +333,14 @@ def _facts(node: Node) -> str:
     return f"{node.interface_id} with {ips}, priority {node.priority}{nofailover}"
 
 
-def departed(snapshot: Snapshot) -> tuple[str, ...]:
+def list_removable_nodes(snapshot: ClusterState) -> tuple[str, ...]:
     """Terminated instances that no address is or will be on."""
     wanted = {address.holder for address in snapshot.addresses.values()}
-    wanted |= {a.order.target for a in snapshot.addresses.values() if a.order}
+    wanted |= {a.request.target for a in snapshot.addresses.values() if a.request}
     return tuple(
         node.instance_id
         for node in snapshot.nodes.values()
-        if node.ec2 and node.ec2.state == "terminated" and node.instance_id not in wanted
+        if node.ec2_event
+        and node.ec2_event.state == "terminated"
+        and node.instance_id not in wanted
     )

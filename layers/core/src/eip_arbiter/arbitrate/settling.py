@@ -9,16 +9,16 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 
 from eip_arbiter.arbitrate import announcing, narrating
-from eip_arbiter.arbitrate.announcing import Announcer
+from eip_arbiter.arbitrate.announcing import Notifier
 from eip_arbiter.arbitrate.moving import Mover
 from eip_arbiter.arbitrate.outbox import Outbox
 from eip_arbiter.decision import transition
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, Phase, Snapshot
+from eip_arbiter.decision.snapshot import Address, ClusterState, Phase
 from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import Association, Committed, FailureKind, MoveFailedError, Store, Telemetry
+from eip_arbiter.ports import Association, Committed, Ec2Error, FailureKind, Store, Telemetry
 
 COMMITS_TRIED = 2
 
@@ -30,21 +30,21 @@ class Settler:
     store: Store
     floating_ips: FloatingIps
     telemetry: Telemetry
-    announcer: Announcer
+    notifier: Notifier
     outbox: Outbox
     policy: Policy
     clock: Callable[[], int]
     ends_at_ms: int | None = None
 
-    def settle(
+    def execute_move(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         resource: str,
         reason: str,
         *,
         look: bool = False,
         again: bool = True,
-    ) -> Snapshot:
+    ) -> ClusterState:
         """Makes EC2 agree with the grant in force, then writes that it does.
 
         `reason`: why the address was granted, for the notification; empty for a resumed move.
@@ -54,53 +54,55 @@ class Settler:
         if self._must_wait(snapshot, address):
             # A repair repeats an earlier grant without asking the rules. R031 takes over from here.
             return self._tried(snapshot, address, (), soon=True) or snapshot
-        facts = narrating.fields(snapshot, address)
+        facts = narrating.build_log_fields(snapshot, address)
         started_ms = self.clock()
         try:
             mover = Mover(self.floating_ips, self.policy, self.clock, self.ends_at_ms)
-            placed = mover.place(snapshot, address, look=look)
-        except MoveFailedError as error:
+            placed = mover.move(snapshot, address, look=look)
+        except Ec2Error as error:
             return self._failed(snapshot, address, error)
         # Before the settlement, which ends their waiting: so they cost no call of their own.
-        told = self.outbox.put(snapshot.waiting)
-        settled = transition.settle(
+        told = self.outbox.write_history(snapshot.outbox)
+        settled = transition.confirm_move(
             address,
             placed.association.association_id,
             placed.association.interface_id,
             self.clock(),
         )
-        outcome = self.store.settle(snapshot, settled, told)
+        outcome = self.store.confirm_move(snapshot, settled, told)
         if not isinstance(outcome, Committed):
             self.telemetry.kept(
                 address.rule, f"term {address.term} was overtaken while it moved", **facts
             )
-            snapshot = self.outbox.drop(snapshot, told)
+            snapshot = self.outbox.remove(snapshot, told)
             return self._put_right(snapshot, address, reason) if again else snapshot
         self.telemetry.decided(
             address.rule,
-            f"settled: {narrating.where(snapshot, settled)} under term {settled.term}",
+            f"settled: {narrating.describe_placement(snapshot, settled)} under term {settled.term}",
             step="settled",
-            **narrating.fields(snapshot, settled),
+            **narrating.build_log_fields(snapshot, settled),
         )
         if placed.called and settled.association_id != address.association_id:
             self.telemetry.count("Moves", snapshot.cluster_id)
             self.telemetry.count("MoveTime", snapshot.cluster_id, self.clock() - started_ms)
-            self.announcer.announce(
-                announcing.address_moved(outcome.snapshot, address, address.interface_id, reason)
+            self.notifier.enqueue(
+                announcing.build_move_notification(
+                    outcome.state, address, address.interface_id, reason
+                )
             )
-        return outcome.snapshot
+        return outcome.state
 
-    def _failed(self, snapshot: Snapshot, address: Address, error: MoveFailedError) -> Snapshot:
+    def _failed(self, snapshot: ClusterState, address: Address, error: Ec2Error) -> ClusterState:
         """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
         failure = (
-            f"{address.public_ip} ({address.resource}) was not moved under term {address.term}: "
+            f"{address.ip} ({address.resource}) was not moved under term {address.term}: "
             f"{error}; it stays moving and is resumed by R031"
         )
         self.telemetry.count("MoveFailed", snapshot.cluster_id)
-        self.telemetry.failed(failure, **narrating.fields(snapshot, address))
+        self.telemetry.failed(failure, **narrating.build_log_fields(snapshot, address))
         # Now, while it is known that it was not done at once: a line's first writing stays.
-        lines = [narrating.not_at_once(e, address, error.code) for e in snapshot.waiting]
-        told = self.outbox.put(lines)
+        lines = [narrating.mark_delayed(e, address, error.code) for e in snapshot.outbox]
+        told = self.outbox.write_history(lines)
         # What EC2 said to an earlier try must not stand for what it makes of this one.
         before = address.denied_term if error.is_definite else 0
         denied_term = address.term if error.is_denial else before
@@ -108,22 +110,22 @@ class Settler:
         throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
         again = replace(address, denied_term=denied_term, throttled=throttled)
         tried = self._tried(snapshot, again, told, soon=error.is_definite)
-        return tried or self.outbox.drop(snapshot, told)
+        return tried or self.outbox.remove(snapshot, told)
 
     def _tried(
-        self, snapshot: Snapshot, address: Address, told: Collection[int], *, soon: bool
-    ) -> Snapshot | None:
+        self, snapshot: ClusterState, address: Address, told: Collection[int], *, soon: bool
+    ) -> ClusterState | None:
         """Writes what EC2 made of a try; None where the grant is not this one any more, or no news.
 
         `soon`: nothing is under way at EC2, so the next try need not wait for the deadline.
         Another address of the cluster may be decided at the same time, which is no reason to wait.
         """
-        now: Snapshot | None = snapshot
+        now: ClusterState | None = snapshot
         for _ in range(COMMITS_TRIED):
             found = now.addresses.get(address.resource) if now else None
             if now is None or found is None or _move(found) != _move(address):
                 return None
-            soon_ms = self.clock() + self.policy.retry_ms
+            soon_ms = self.clock() + self.policy.retry_delay_ms
             waits = replace(
                 found,
                 deadline_ms=min(soon_ms, found.deadline_ms) if soon else found.deadline_ms,
@@ -134,11 +136,11 @@ class Settler:
                 return None
             outcome = self.store.commit(now, waits, (), told=told)
             if isinstance(outcome, Committed):
-                return outcome.snapshot
+                return outcome.state
             now = self.store.read(snapshot.cluster_id)
         return None
 
-    def _put_right(self, snapshot: Snapshot, overtaken: Address, reason: str) -> Snapshot:
+    def _put_right(self, snapshot: ClusterState, overtaken: Address, reason: str) -> ClusterState:
         """A call to EC2 that ended after a newer grant was made may have displaced that one.
 
         Nobody else would look there before R080 does: whoever settles it has seen EC2 agree. While
@@ -147,8 +149,8 @@ class Settler:
         """
         try:
             found = self.floating_ips.locate(overtaken.allocation_id)
-        except MoveFailedError as error:
-            self.telemetry.failed(f"{overtaken.public_ip} was not looked for: {error}")
+        except Ec2Error as error:
+            self.telemetry.failed(f"{overtaken.ip} was not looked for: {error}")
             return snapshot
         # What EC2 said stays true enough; the state may change between its read and the commit.
         for _ in range(COMMITS_TRIED):
@@ -158,7 +160,7 @@ class Settler:
             if now is None or address is None or node is None:
                 break
             if self._is_to_call_again(overtaken, address):
-                return self.settle(now, address.resource, reason, again=False)
+                return self.execute_move(now, address.resource, reason, again=False)
             if found and found.interface_id == node.interface_id:
                 return now
             under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
@@ -167,26 +169,26 @@ class Settler:
             if not under_way and self._must_wait(now, displaced):
                 address, next_step = displaced, "it stays there until the service starts again"
             why = (
-                f"{narrating.where(now, address)} under term {address.term}, but a call of term "
+                f"{narrating.describe_placement(now, address)} under term {address.term}, but a call of term "
                 f"{overtaken.term} ended late and took it away; {next_step}"
             )
             again = self._commit_again(now, address, why)
             if again and under_way:
                 return again
             if again:
-                return self.settle(again, address.resource, "", again=False)
+                return self.execute_move(again, address.resource, "", again=False)
         return now or snapshot
 
-    def put_back(self, snapshot: Snapshot, resource: str, reason: str) -> Snapshot:
+    def restore_address(self, snapshot: ClusterState, resource: str, reason: str) -> ClusterState:
         """Has EC2 carry out a settled grant once more, since somebody moved the address by hand."""
         address = snapshot.addresses[resource]
         holder = snapshot.nodes[address.holder or ""]
-        why = f"{address.public_ip} goes back to {holder.name}: {reason}"
+        why = f"{address.ip} goes back to {holder.name}: {reason}"
         again = self._commit_again(snapshot, address, why)
-        return self.settle(again, resource, reason, again=False) if again else snapshot
+        return self.execute_move(again, resource, reason, again=False) if again else snapshot
 
-    def _must_wait(self, snapshot: Snapshot, address: Address) -> bool:
-        return Case(snapshot, address, self.policy, self.clock()).move_waits_for is not None
+    def _must_wait(self, snapshot: ClusterState, address: Address) -> bool:
+        return RuleContext(snapshot, address, self.policy, self.clock()).move_blocked_by is not None
 
     def _is_to_call_again(self, mine: Address, now: Address) -> bool:
         """Whether this very move is still under way, and somebody's late call may be in its way.
@@ -197,21 +199,25 @@ class Settler:
         return (now.term, now.phase) == (
             mine.term,
             Phase.MOVING,
-        ) and 0 < now.deadline_ms - mine.deadline_ms < self.policy.move_ms
+        ) and 0 < now.deadline_ms - mine.deadline_ms < self.policy.move_timeout_ms
 
-    def _commit_again(self, snapshot: Snapshot, address: Address, why: str) -> Snapshot | None:
+    def _commit_again(
+        self, snapshot: ClusterState, address: Address, why: str
+    ) -> ClusterState | None:
         """The grant in force is to be carried out once more, under its own term."""
         at_ms = self.clock()
-        moving = replace(address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_ms)
+        moving = replace(
+            address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_timeout_ms
+        )
         if address.phase is Phase.SETTLED:
             moving = replace(moving, target_stopped=False)  # It described the previous move.
         facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
-        line = narrating.line(snapshot, moving, at_ms, "R031", why, facts=facts)
+        line = narrating.build_entry(snapshot, moving, at_ms, "R031", why, facts=facts)
         outcome = self.store.commit(snapshot, moving, (), line)
         if not isinstance(outcome, Committed):
             return None
-        self.telemetry.decided("R031", why, **narrating.fields(snapshot, moving))
-        return outcome.snapshot
+        self.telemetry.decided("R031", why, **narrating.build_log_fields(snapshot, moving))
+        return outcome.state
 
 
 def _displaced(address: Address, found: Association | None) -> Address:

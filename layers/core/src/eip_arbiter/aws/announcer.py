@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any
 import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
-from eip_arbiter.arbitrate.announcing import PROBLEM_BEGAN, SCHEMA_VERSION, SOURCE, Announcement
+from eip_arbiter.arbitrate.announcing import PROBLEM_OPENED, SCHEMA_VERSION, SOURCE, Notification
 from eip_arbiter.aws.clients import EVENTS_CONFIG
-from eip_arbiter.decision.words import unlinked
+from eip_arbiter.decision.words import defang_links
 from eip_arbiter.ports import Telemetry
-from eip_arbiter.problem import typed
+from eip_arbiter.problem import build_command
 from eip_arbiter.settings import Settings
 
 if TYPE_CHECKING:
@@ -28,34 +28,36 @@ LONGEST_SUBJECT = 99
 """https://docs.aws.amazon.com/sns/latest/api/API_Publish.html"""
 
 
-class BusAndTopic:
+class AwsNotifier:
     """Implements `announcing.Announcer`; the clients' time-outs and retries bound `send`."""
 
     def __init__(self, events: EventBridgeClient, settings: Settings, telemetry: Telemetry) -> None:
         self._events, self._settings, self._telemetry = events, settings, telemetry
-        self._waiting: list[Announcement] = []
+        self._waiting: list[Notification] = []
 
     @cached_property
     def sns(self) -> Any:
         """Made for the first mail, so that no move waits for it."""
         return boto3.client("sns", config=EVENTS_CONFIG)
 
-    def announce(self, announcement: Announcement) -> None:
+    def enqueue(self, announcement: Notification) -> None:
         """Takes one in."""
         self._waiting.append(announcement)
 
-    def send(self) -> bool:
+    def flush(self) -> bool:
         """One PutEvents for each, and one Publish unless it is quiet. The bus alone counts."""
         waiting, self._waiting = self._waiting, []
         return all([self._send(each) for each in waiting])  # noqa: C419 - each one is tried
 
-    def _send(self, announcement: Announcement) -> bool:
-        kind, settings = announcement.kind, self._settings
+    def _send(self, announcement: Notification) -> bool:
+        kind, settings = announcement.detail_type, self._settings
         detail = {"schema_version": SCHEMA_VERSION, **announcement.detail}
         cluster_id, is_taken = detail.get("cluster_id", ""), False
         if cluster_id:
-            detail |= {name: unlinked(detail[name]) for name in ("sentence", "why")}
-            detail.setdefault("command", typed(cluster_id, {"verb": "history"}, settings.options))
+            detail |= {name: defang_links(detail[name]) for name in ("sentence", "why")}
+            detail.setdefault(
+                "command", build_command(cluster_id, {"verb": "history"}, settings.cli_options)
+            )
         entry: Any = {"Source": SOURCE, "DetailType": kind, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
         try:
@@ -64,7 +66,10 @@ class BusAndTopic:
             is_taken = not taken.get("ErrorCode")
             failure = None if is_taken else f"{taken['ErrorCode']} {taken.get('ErrorMessage', '')}"
             if is_taken and not detail.get("quiet"):
-                subject, text = detail["sentence"][:LONGEST_SUBJECT], mail(kind, detail, settings)
+                subject, text = (
+                    detail["sentence"][:LONGEST_SUBJECT],
+                    format_email(kind, detail, settings),
+                )
                 self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
         except (ClientError, BotoCoreError) as error:
             failure = str(error)
@@ -75,7 +80,7 @@ class BusAndTopic:
         return is_taken
 
 
-def mail(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
+def format_email(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
     """The fact, why, and what to type. A command has a line of its own."""
     parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Type:\n{detail['command']}"]
     region, url = settings.region, settings.runbook_url
@@ -85,7 +90,7 @@ def mail(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
         f"Clusters: {console}#dashboards:name={settings.stack_name}-{region}\n"
         f"Runbook: {runbook}{detail['runbook']}"
     )
-    if kind == PROBLEM_BEGAN:
-        silence = typed(detail["key"], {"verb": "silence"}, settings.options)
+    if kind == PROBLEM_OPENED:
+        silence = build_command(detail["key"], {"verb": "silence"}, settings.cli_options)
         parts.append(f"To silence it for a day:\n{silence}")
     return "\n\n".join(parts) + "\n"

@@ -15,11 +15,11 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from eip_contract.document import MALFORMED
+from eip_contract.document import PARSE_ERRORS
 
 from eip_arbiter.aws.codec import Codec, Key
-from eip_arbiter.looks import Ec2Word, Episode, Seen
-from eip_arbiter.problem import RUNBOOK, SEVERITIES, Problem
+from eip_arbiter.looks import AlertState, CheckResult, Ec2Findings
+from eip_arbiter.problem import RUNBOOK_SECTIONS, SEVERITIES, Problem
 
 T = TypeVar("T")
 
@@ -41,7 +41,7 @@ def _entries(name: str, codec: Codec[T]) -> Key:
     def read(raw: Mapping[str, Any]) -> dict[str, T]:
         entries = {}
         for entry_name, entry in raw.items():
-            with suppress(*MALFORMED):
+            with suppress(*PARSE_ERRORS):
                 entries[entry_name] = codec.read(entry)
         return entries
 
@@ -51,51 +51,51 @@ def _entries(name: str, codec: Codec[T]) -> Key:
 _PROBLEM = Codec(
     Problem,
     cluster="cluster",
-    about="about",
-    kind=Key("kind", _one_of(RUNBOOK)),
+    subject="about",
+    kind=Key("kind", _one_of(RUNBOOK_SECTIONS)),
     severity=Key("severity", _one_of(SEVERITIES), always=True),
-    sentence=Key("sentence", always=True),
-    why=Key("why", always=True),
-    request="request",
+    message=Key("sentence", always=True),
+    details=Key("why", always=True),
+    remediation="request",
     command=Key("command", always=True),
     since_ms="since_ms",
-    patience_ms="patience_ms",
+    grace_ms="patience_ms",
     cause=Key("cause", always=True),
     silenced_until_ms="silenced_until_ms",
     is_unconfirmed="unconfirmed",
 )
 _ALERT_STATE = Codec(
-    Episode,
+    AlertState,
     problem=Key("problem", _PROBLEM.read, _PROBLEM.write, always=True),
-    times="times",
-    told=Key("told", _one_of(("", *SEVERITIES))),
-    told_ms="told_ms",
-    gone_ms=Key("gone_ms", always=True),
+    count="times",
+    notified_severity=Key("told", _one_of(("", *SEVERITIES))),
+    notified_at_ms="told_ms",
+    cleared_at_ms=Key("gone_ms", always=True),
 )
 _EC2_FINDINGS = Codec(
-    Ec2Word,
+    Ec2Findings,
     at_ms="at_ms",
-    elsewhere="elsewhere",
-    untagged="untagged",
-    untold="untold",
-    refusals="refusals",
+    wrong_location="elsewhere",
+    is_untagged="untagged",
+    describe_error="untold",
+    dry_run_errors="refusals",
 )
 _CHECK_RESULT = Codec(
-    Seen,
+    CheckResult,
     ec2=_entries("ec2", _EC2_FINDINGS),
-    tags="tags",
-    episodes=_entries("episodes", _ALERT_STATE),
+    tag_errors="tags",
+    alerts=_entries("episodes", _ALERT_STATE),
 )
 
 
-def write_findings(result: Seen) -> str:
+def write_findings(result: CheckResult) -> str:
     """Return the JSON document for a check's result, without the silences that operators set."""
     return json.dumps(_CHECK_RESULT.write(result), separators=(",", ":"))
 
 
-def read_findings(document: str, silences: Mapping[str, int]) -> Seen:
+def read_findings(document: str, silences: Mapping[str, int]) -> CheckResult:
     """Return the result of the last check; an unreadable document counts as no findings."""
     try:
         return _CHECK_RESULT.read(json.loads(document), silences=silences)
-    except MALFORMED:
-        return Seen(silences=silences)
+    except PARSE_ERRORS:
+        return CheckResult(silences=silences)

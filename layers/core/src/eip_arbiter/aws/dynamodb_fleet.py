@@ -13,25 +13,25 @@ from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory, to_seen
 from eip_arbiter.aws.state_table import Written, answered, plain
 from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.snapshot import HistoryEntry, Snapshot
-from eip_arbiter.fleet.clusters import Read
-from eip_arbiter.ports import StoreUnansweredError
+from eip_arbiter.decision.snapshot import ClusterState, HistoryEntry
+from eip_arbiter.fleet.clusters import ClusterRecord
+from eip_arbiter.ports import StoreError
 
 CLUSTERS_PER_READ = 50
 """DynamoDB takes 100 keys a call, and two items of each cluster are read."""
 TRIES, PAUSE_SECONDS = 3, 0.1
-SORT_KEYS = (key.STATE_SORT_KEY, key.WATCH_SORT_KEY)
+SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
 
 
-class DynamoDbFleet(DynamoDbMemory):
+class DynamoDbFleetStore(DynamoDbMemory):
     """Implements `clusters.FleetReader` and `watching.WatchMemory`."""
 
-    def read(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
         for begin in range(0, len(cluster_ids), CLUSTERS_PER_READ):
             yield from self._together(cluster_ids[begin : begin + CLUSTERS_PER_READ])
 
-    def _together(self, cluster_ids: Sequence[str]) -> Iterator[Read]:
+    def _together(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """Reads consistently. What DynamoDB leaves out is asked for again, `TRIES` times in all."""
         items: dict[str, Any] = {key.cluster_partition_key(each): {} for each in cluster_ids}
         wanted: Any = [{"pk": {"S": pk}, "sk": {"S": sk}} for pk in items for sk in SORT_KEYS]
@@ -43,7 +43,7 @@ class DynamoDbFleet(DynamoDbMemory):
             try:
                 with answered():
                     answer = self._client.batch_get_item(RequestItems=request)
-            except StoreUnansweredError as error:
+            except StoreError as error:
                 why = str(error)
                 break
             for item in answer["Responses"].get(self._table, []):
@@ -54,14 +54,18 @@ class DynamoDbFleet(DynamoDbMemory):
         unread = {left["pk"]["S"] for left in wanted}
         for cluster_id in cluster_ids:
             pk = key.cluster_partition_key(cluster_id)
-            yield Read(cluster_id, why=why) if pk in unread else _read(cluster_id, items[pk])
+            yield (
+                ClusterRecord(cluster_id, error=why)
+                if pk in unread
+                else _read(cluster_id, items[pk])
+            )
 
-    def clear(self, snapshot: Snapshot) -> bool:
+    def clear(self, snapshot: ClusterState) -> bool:
         """The item stays, so that its version goes on; its new id lets the terms begin again."""
-        parts = (key.MEMBERS, key.REPORTS, key.ADDRESSES, shape.ALARMS, shape.EVIDENCE)
-        rest = (key.PAUSED_UNTIL, shape.PAUSED_BY, shape.PAUSE_REPLACED, shape.WHO)
-        if silences := self.seen(snapshot.cluster_id).silences:
-            self.silence(snapshot.cluster_id, dict.fromkeys(silences, 0))
+        parts = (key.NODES, key.REPORTS, key.ADDRESSES, shape.CHALLENGES, shape.INSTANCE_EVENTS)
+        rest = (key.PAUSED_UNTIL, shape.PAUSED_BY, shape.PAUSE_REPLACED, shape.MEMBERSHIP_KEY)
+        if silences := self.read_last_check(snapshot.cluster_id).silences:
+            self.save_silences(snapshot.cluster_id, dict.fromkeys(silences, 0))
         emptied, new = ", ".join(f"{part} = :none" for part in parts), secrets.token_hex(4)
         done = self._update(
             snapshot.cluster_id,
@@ -73,7 +77,7 @@ class DynamoDbFleet(DynamoDbMemory):
         )
         return isinstance(done, Written)
 
-    def newest(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """One Query; its cost grows with `limit` alone."""
         with answered():
             answer = self._client.query(
@@ -101,19 +105,23 @@ def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
         term=int(term),
         at_ms=int(at_ms),
         kind=kind,
-        text=shape.to_text(item["sentence"], rule),
+        message=shape.strip_rule_prefix(item["sentence"], rule),
         evidence=item["evidence"],
         rule=rule,
         facts=HistoryFacts.from_json(item.get("facts", {})),
     )
 
 
-def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> Read:
+def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> ClusterRecord:
     item = by_sort_key.get(key.STATE_SORT_KEY)
     if item is None:
-        return Read(cluster_id, why="the table has no state of it", is_missing=True)
+        return ClusterRecord(cluster_id, error="the table has no state of it", is_missing=True)
     try:
-        snapshot = shape.to_snapshot(cluster_id, plain(item))
-        return Read(cluster_id, snapshot, to_seen(plain(by_sort_key.get(key.WATCH_SORT_KEY, {}))))
+        snapshot = shape.decode_state(cluster_id, plain(item))
+        return ClusterRecord(
+            cluster_id, snapshot, to_seen(plain(by_sort_key.get(key.CHECK_SORT_KEY, {})))
+        )
     except Exception as error:  # noqa: BLE001 - whatever is in the item: the others are shown
-        return Read(cluster_id, why=f"its item is broken: {type(error).__name__}: {error}")
+        return ClusterRecord(
+            cluster_id, error=f"its item is broken: {type(error).__name__}: {error}"
+        )

@@ -16,23 +16,23 @@ from eip_contract.report import NodeReport
 from eip_arbiter.aws import state_item as shape
 from eip_arbiter.aws.change import Change, removed
 from eip_arbiter.aws.state_table import Item, Refused, StateTable, Written
-from eip_arbiter.decision.forgetting import former_with, unheld
+from eip_arbiter.decision.forgetting import build_tombstones, release_addresses
 from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.outcome import ReportVersion, get_report_versions
 from eip_arbiter.decision.snapshot import (
     Address,
-    Ec2Evidence,
+    ClusterState,
     HistoryEntry,
+    InstanceStateEvent,
     Node,
-    Snapshot,
-    overtaken_by,
+    list_superseded_states,
 )
-from eip_arbiter.decision.votes import Count
+from eip_arbiter.decision.votes import VoteDecision
 from eip_arbiter.ports import (
     NOTHING_SAID,
     Committed,
-    LostRace,
+    Conflict,
     PauseSaid,
     StaleReport,
     Unregistered,
@@ -42,11 +42,11 @@ HISTORY_DAYS = 90
 MEMBER_SORT_KEY = "member"
 
 # One clause a line; each names what it protects from.
-_KNOWN_NODE = f"attribute_exists({key.MEMBERS}.#i)"
+_KNOWN_NODE = f"attribute_exists({key.NODES}.#i)"
 _NEWER_REPORT, _NEWER_THAN_BEFORE = (
     f"(attribute_not_exists({known}.#i) OR {known}.#i.#inc < :inc"
     f" OR ({known}.#i.#inc = :inc AND {known}.#i.#seq < :seq))"
-    for known in (key.REPORTS, key.FORMER)
+    for known in (key.REPORTS, key.TOMBSTONES)
 )
 
 
@@ -57,11 +57,11 @@ class DynamoDbStore(StateTable):
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
         """One UpdateItem: the whole cost of a calm heartbeat."""
-        record = shape.from_report(LastReport.of(report, received_at_ms, late_ms))
+        record = shape.encode_report(LastReport.from_report(report, received_at_ms, late_ms))
         values: dict[str, Any] = {":r": record, ":inc": report.incarnation, ":seq": report.seq}
-        alarm = f" REMOVE {shape.ALARMS}.#i"
-        if report.raises_alarm:
-            alarm = f", {shape.ALARMS}.#i = if_not_exists({shape.ALARMS}.#i, :now)"
+        alarm = f" REMOVE {shape.CHALLENGES}.#i"
+        if report.opens_challenge:
+            alarm = f", {shape.CHALLENGES}.#i = if_not_exists({shape.CHALLENGES}.#i, :now)"
             values[":now"] = received_at_ms
         item = self._update(
             report.cluster_id,
@@ -73,14 +73,16 @@ class DynamoDbStore(StateTable):
             is_done=lambda item: item.get(key.REPORTS, {}).get(report.instance_id) == record,
         )
         if isinstance(item, Written):
-            return Committed(shape.to_snapshot(report.cluster_id, item.item))
+            return Committed(shape.decode_state(report.cluster_id, item.item))
         known = item.item.get(key.REPORTS, {}).get(report.instance_id)
-        known = known or item.item.get(key.FORMER, {}).get(report.instance_id)
-        if report.instance_id not in item.item.get(key.MEMBERS, {}) or known is None:
+        known = known or item.item.get(key.TOMBSTONES, {}).get(report.instance_id)
+        if report.instance_id not in item.item.get(key.NODES, {}) or known is None:
             return Unregistered()
         return StaleReport(known[key.INCARNATION], known[key.SEQ])
 
-    def record_instance_state(self, instance_id: str, state: str, at_ms: int) -> Snapshot | None:
+    def record_instance_state(
+        self, instance_id: str, state: str, at_ms: int
+    ) -> ClusterState | None:
         """Two reads and a write; EC2's events are rare, and most are about other instances."""
         pointer = self._get(key.instance_partition_key(instance_id), MEMBER_SORT_KEY)
         before = self.read(pointer["c"]) if pointer else None
@@ -88,8 +90,11 @@ class DynamoDbStore(StateTable):
         if before is None or node is None:
             return None
         incarnation = node.report.incarnation if node.report else 0
-        known, evidence = f"{shape.EVIDENCE}.#i", Ec2Evidence(state, at_ms, incarnation)
-        overtaken = {f":s{n}": earlier for n, earlier in enumerate(overtaken_by(state))}
+        known, evidence = (
+            f"{shape.INSTANCE_EVENTS}.#i",
+            InstanceStateEvent(state, at_ms, incarnation),
+        )
+        overtaken = {f":s{n}": earlier for n, earlier in enumerate(list_superseded_states(state))}
         written = self._update(
             before.cluster_id,
             f"SET {known} = :e",
@@ -99,12 +104,12 @@ class DynamoDbStore(StateTable):
             {":e": shape.EC2_EVIDENCE.write(evidence), ":t": at_ms, **overtaken},
         )
         # An older event than the one known changes nothing, but its snapshot is as good as any.
-        return shape.to_snapshot(before.cluster_id, written.item) if written.item else None
+        return shape.decode_state(before.cluster_id, written.item) if written.item else None
 
-    def read(self, cluster_id: str) -> Snapshot | None:
+    def read(self, cluster_id: str) -> ClusterState | None:
         """One consistent GetItem."""
         item = self._get(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
-        return shape.to_snapshot(cluster_id, item) if item else None
+        return shape.decode_state(cluster_id, item) if item else None
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
         """Four writes at the most, each harmless if it is done again after a crash."""
@@ -119,8 +124,8 @@ class DynamoDbStore(StateTable):
             "sk": key.STATE_SORT_KEY,
             key.VERSION: 0,
             key.TABLE_ID: secrets.token_hex(4),
-            **{part: {} for part in (key.MEMBERS, key.REPORTS, key.ADDRESSES)},
-            **{part: {} for part in (shape.ALARMS, shape.EVIDENCE)},
+            **{part: {} for part in (key.NODES, key.REPORTS, key.ADDRESSES)},
+            **{part: {} for part in (shape.CHALLENGES, shape.INSTANCE_EVENTS)},
         }
         self._put_new(empty)
         if not (addresses and self._add(cluster_id, node, addresses)):
@@ -132,7 +137,7 @@ class DynamoDbStore(StateTable):
         """Whether the node is written, with the addresses if any: these need a state without."""
         names = {"#i": node.instance_id, "#v": key.VERSION}
         values: dict[str, Any] = {":n": shape.NODE.write(node), ":one": 1}
-        sets, condition = [f"{key.MEMBERS}.#i = :n", "#v = #v + :one"], "attribute_exists(pk)"
+        sets, condition = [f"{key.NODES}.#i = :n", "#v = #v + :one"], "attribute_exists(pk)"
         if addresses:
             condition += f" AND size({key.ADDRESSES}) = :zero"
             values[":zero"] = 0
@@ -143,26 +148,26 @@ class DynamoDbStore(StateTable):
         update = f"SET {', '.join(sets)}"
         return isinstance(self._update(cluster_id, update, condition, names, values), Written)
 
-    def admit(self, snapshot: Snapshot, membership: Membership) -> Committed | LostRace:
+    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
         """One UpdateItem, conditional on the version."""
         change, record = Change(snapshot, None), shape.MEMBERSHIP.write(membership)
         change.values[":who"] = record
-        update = f"SET {shape.WHO} = :who, {change.sets}"
-        return self._changed(change, update, lambda item: item.get(shape.WHO) == record)
+        update = f"SET {shape.MEMBERSHIP_KEY} = :who, {change.sets}"
+        return self._changed(change, update, lambda item: item.get(shape.MEMBERSHIP_KEY) == record)
 
     def vote(
-        self, snapshot: Snapshot, count: Count, line: HistoryEntry | None
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
+    ) -> Committed | Conflict:
         """One UpdateItem, conditional on the version and on every report that counted."""
         change, record = Change(snapshot, line), shape.VOTES.write(count.votes)
         change.values[":votes"] = record
-        change.rest_on(count.rested_on)
+        change.rest_on(count.read_set)
         update = f"SET {key.VOTES} = :votes, {change.sets}"
         return self._changed(change, update, lambda item: item.get(key.VOTES) == record)
 
     def readdress(
-        self, snapshot: Snapshot, addresses: Mapping[str, Address]
-    ) -> Committed | LostRace:
+        self, snapshot: ClusterState, addresses: Mapping[str, Address]
+    ) -> Committed | Conflict:
         """One UpdateItem, conditional on the version."""
         change = Change(snapshot, None)
         entries = {resource: shape.ADDRESS.write(a) for resource, a in addresses.items()}
@@ -174,18 +179,21 @@ class DynamoDbStore(StateTable):
         )
 
     def forget(
-        self, snapshot: Snapshot, instance_ids: Collection[str], line: HistoryEntry | None = None
-    ) -> Committed | LostRace:
+        self,
+        snapshot: ClusterState,
+        instance_ids: Collection[str],
+        line: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
         """One UpdateItem, conditional on the version and on what each of them said last."""
         change = Change(snapshot, line)
         names = {f"#i{index}": instance for index, instance in enumerate(instance_ids)}
-        parts = (key.MEMBERS, key.REPORTS, shape.ALARMS, shape.EVIDENCE)
+        parts = (key.NODES, key.REPORTS, shape.CHALLENGES, shape.INSTANCE_EVENTS)
         gone = ", ".join(f"{part}.{name}" for name in names for part in parts)
-        former = shape.from_former(former_with(snapshot, instance_ids))
+        former = shape.encode_tombstones(build_tombstones(snapshot, instance_ids))
         change.values[":former"] = former
-        change.rest_on(reports_of(snapshot, instance_ids))
-        sets = f"{change.sets}, {key.FORMER} = :former"
-        for index, address in enumerate(unheld(snapshot, instance_ids)):
+        change.rest_on(get_report_versions(snapshot, instance_ids))
+        sets = f"{change.sets}, {key.TOMBSTONES} = :former"
+        for index, address in enumerate(release_addresses(snapshot, instance_ids)):
             names[f"#a{index}"] = address.resource
             change.values[f":a{index}"] = shape.ADDRESS.write(address)
             sets += f", {key.ADDRESSES}.#a{index} = :a{index}"
@@ -193,17 +201,17 @@ class DynamoDbStore(StateTable):
         return self._changed(
             change,
             f"SET {sets} REMOVE {gone}",
-            lambda item: not set(instance_ids) & item[key.MEMBERS].keys(),
+            lambda item: not set(instance_ids) & item[key.NODES].keys(),
         )
 
     def commit(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         address: Address,
-        rested_on: tuple[ReportSeen, ...],
+        rested_on: tuple[ReportVersion, ...],
         line: HistoryEntry | None = None,
         told: Collection[int] = (),
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """One UpdateItem, conditional on the version and on every report that counted."""
         change, record = Change(snapshot, line), shape.ADDRESS.write(address)
         change.names["#r"], change.values[":a"] = address.resource, record
@@ -214,9 +222,9 @@ class DynamoDbStore(StateTable):
             lambda item: item[key.ADDRESSES].get(address.resource) == record,
         )
 
-    def settle(
-        self, snapshot: Snapshot, address: Address, told: Collection[int] = ()
-    ) -> Committed | LostRace:
+    def confirm_move(
+        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+    ) -> Committed | Conflict:
         """One UpdateItem of the fields that a move changes: an order that came meanwhile stays."""
         path, granted = f"{key.ADDRESSES}.#r", snapshot.addresses[address.resource]
         written = {
@@ -225,7 +233,7 @@ class DynamoDbStore(StateTable):
             "ch": address.changed_at_ms,
             "as": address.association_id or "",
             "e": address.interface_id or "",
-            "dn": address.denials,
+            "dn": address.false_drift_count,
         }
         if granted.throttled:
             written["tu"] = address.throttled
@@ -247,16 +255,16 @@ class DynamoDbStore(StateTable):
             ),
         )
         if isinstance(outcome, Refused):
-            return LostRace()
-        return Committed(shape.to_snapshot(snapshot.cluster_id, outcome.item))
+            return Conflict()
+        return Committed(shape.decode_state(snapshot.cluster_id, outcome.item))
 
     def pause(
         self,
-        snapshot: Snapshot,
+        snapshot: ClusterState,
         until_ms: int,
         line: HistoryEntry | None = None,
         said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """One UpdateItem, conditional on the version."""
         change = Change(snapshot, line)
         change.values[":until"] = until_ms
@@ -282,21 +290,21 @@ class DynamoDbStore(StateTable):
             "kind": entry.kind,
             "rule": entry.rule,
             "facts": entry.facts.to_json(),
-            "sentence": entry.sentence,
+            "sentence": entry.prefixed_message,
             "evidence": entry.evidence,
             "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,
         }
         self._put_new(item)
 
-    def drop_waiting(self, cluster_id: str, told: Collection[int]) -> None:
+    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
         """One UpdateItem; it changes no version, as it changes nothing that is decided on."""
-        names = {"#x": shape.WAITING}
+        names = {"#x": shape.OUTBOX}
         update = removed(told, names).lstrip()
         self._update(cluster_id, update, "attribute_type(#x, :map)", names, {":map": "M"})
 
     def _changed(
         self, change: Change, update: str, holds: Callable[[Item], bool]
-    ) -> Committed | LostRace:
+    ) -> Committed | Conflict:
         """A write on condition of the version; `holds`: whether an item has its content."""
         cluster_id, next_version = change.snapshot.cluster_id, change.snapshot.version + 1
         outcome = self._update(
@@ -308,6 +316,6 @@ class DynamoDbStore(StateTable):
             is_done=lambda item: holds(item) and change.is_in(item),
         )
         if isinstance(outcome, Written):
-            return Committed(shape.to_snapshot(cluster_id, outcome.item))
+            return Committed(shape.decode_state(cluster_id, outcome.item))
         newest = outcome.item.get(key.VERSION, 0)
-        return LostRace(unsure=outcome.retried and newest > next_version)
+        return Conflict(may_have_committed=outcome.retried and newest > next_version)

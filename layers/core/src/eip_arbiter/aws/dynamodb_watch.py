@@ -12,7 +12,7 @@ from eip_contract import state_item as key
 
 from eip_arbiter.aws.check_item import read_findings, write_findings
 from eip_arbiter.aws.state_table import StateTable, answered
-from eip_arbiter.looks import Outside, Seen
+from eip_arbiter.looks import CheckResult, ProbeResult
 
 SILENCE = "silence "
 IDS_PER_ITEM = 4_000
@@ -24,7 +24,7 @@ PROBED_MS = 180_000
 class DynamoDbMemory(StateTable):
     """Each attribute has one writer, the watch or an operator, so no write is conditional."""
 
-    def clusters(self) -> frozenset[str]:
+    def list_cluster_ids(self) -> frozenset[str]:
         """One GetItem, and one more for each `IDS_PER_ITEM` ids."""
         head = self._get("watch", "clusters")
         ids = list(head.get("ids", ()))
@@ -32,7 +32,7 @@ class DynamoDbMemory(StateTable):
             ids += self._get("watch", f"clusters-{number}").get("ids", ())
         return frozenset(ids)
 
-    def keep_clusters(self, cluster_ids: frozenset[str]) -> None:
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         """As many PutItem; made only when there is a new cluster, or one less."""
         ids = sorted(cluster_ids)
         parts = [ids[at : at + IDS_PER_ITEM] for at in range(0, len(ids), IDS_PER_ITEM)] or [[]]
@@ -41,19 +41,19 @@ class DynamoDbMemory(StateTable):
         # The first one last: it says how many there are.
         self._put({"pk": "watch", "sk": "clusters", "ids": parts[0], "items": len(parts)})
 
-    def seen(self, cluster_id: str) -> Seen:
+    def read_last_check(self, cluster_id: str) -> CheckResult:
         """One GetItem."""
-        return to_seen(self._get(key.cluster_partition_key(cluster_id), key.WATCH_SORT_KEY))
+        return to_seen(self._get(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY))
 
-    def keep_seen(self, cluster_id: str, seen: Seen) -> None:
+    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
         """One UpdateItem; made while there is a problem, and when one is forgotten."""
-        self._set(cluster_id, {key.FOUND: write_findings(seen)})
+        self._set(cluster_id, {key.FINDINGS: write_findings(seen)})
 
-    def silence(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """One UpdateItem; by the keys of problems, and 0 ends a silence."""
         self._set(cluster_id, {f"{SILENCE}{name}": at_ms for name, at_ms in until_ms.items()})
 
-    def ran(self, at_ms: int) -> int:
+    def record_run(self, at_ms: int) -> int:
         """One PutItem."""
         return int(self._put({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
 
@@ -68,7 +68,7 @@ class DynamoDbMemory(StateTable):
         pk = key.cluster_partition_key(cluster_id)
         update = " ".join(f"{do} {', '.join(to)}" for do, to in actions.items() if to)
         request: dict[str, Any] = {
-            "Key": {"pk": {"S": pk}, "sk": {"S": key.WATCH_SORT_KEY}},
+            "Key": {"pk": {"S": pk}, "sk": {"S": key.CHECK_SORT_KEY}},
             "UpdateExpression": update,
             "ExpressionAttributeNames": names,
         }
@@ -77,7 +77,7 @@ class DynamoDbMemory(StateTable):
         with answered():
             self._client.update_item(TableName=self._table, **request)
 
-    def outside(self) -> Mapping[str, Outside]:
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """One GetItem. Of several ports of an address, one that does not answer speaks for all.
 
         A port of which nothing is said any more was taken out of the probe's targets. What cannot
@@ -87,7 +87,7 @@ class DynamoDbMemory(StateTable):
             item = self._get("outside", "words")
         except ValueError:
             return {}
-        ports: dict[str, list[Outside]] = {}
+        ports: dict[str, list[ProbeResult]] = {}
         for name in item:
             target, _, what = name.rpartition(" ")
             if what == "looked" and (word := _word(item, target)):
@@ -96,20 +96,20 @@ class DynamoDbMemory(StateTable):
         for public_ip, words in ports.items():
             newest = max(word.at_ms for word in words)
             asked = [word for word in words if newest - word.at_ms < PROBED_MS]
-            found[public_ip] = max(asked, key=lambda word: bool(word.why))
+            found[public_ip] = max(asked, key=lambda word: bool(word.error))
         return found
 
 
-def to_seen(item: Mapping[str, Any]) -> Seen:
+def to_seen(item: Mapping[str, Any]) -> CheckResult:
     """What a look found, from its plain item; nothing from an empty one."""
     silences = {n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)}
-    return read_findings(item.get(key.FOUND, "{}"), silences)
+    return read_findings(item.get(key.FINDINGS, "{}"), silences)
 
 
-def _word(item: dict[str, Any], target: str) -> Outside | None:
+def _word(item: dict[str, Any], target: str) -> ProbeResult | None:
     """What the item says of a target, None if that is not what the probe writes."""
     why = item.get(f"{target} why", "")
     at_ms = item[f"{target} looked"]
     since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
     fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
-    return Outside(at_ms, since_ms, why) if fits else None
+    return ProbeResult(at_ms, since_ms, why) if fits else None

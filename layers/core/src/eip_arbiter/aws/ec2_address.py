@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.aws.ec2_calls import ask, once, refused
+from eip_arbiter.aws.ec2_calls import call_dry_run, call_once, call_with_retry
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     TAG_CLUSTER,
@@ -23,29 +23,29 @@ from eip_arbiter.aws.tags import (
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
     TAG_STACK,
-    as_map,
-    is_true,
-    whole,
-    wrong_of_address,
-    wrong_stack,
+    read_boolean,
+    read_integer,
+    tags_to_dict,
+    validate_address_tags,
+    validate_stack_tag,
 )
 from eip_arbiter.decision.snapshot import ELASTIC_IP, Address
 from eip_arbiter.ports import (
-    NO_TIME_LEFT,
-    NOT_ALLOWED,
+    DEADLINE_TOO_NEAR,
+    UNAUTHORIZED,
     Association,
+    Ec2Error,
     FailureKind,
-    MoveFailedError,
-    Tagged,
+    TaggedAddresses,
 )
-from eip_arbiter.settings import EC2_AGAIN_SECONDS
+from eip_arbiter.settings import EC2_RETRY_WINDOW_SECONDS
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
     from mypy_boto3_ec2.type_defs import AddressTypeDef
 
 
-class Ec2Addresses:
+class ElasticIpProvider:
     """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`."""
 
     def __init__(self, client: EC2Client, stack: str = "") -> None:
@@ -70,16 +70,16 @@ class Ec2Addresses:
     ) -> str:
         """One AssociateAddress, or one by each name; EC2 takes the address off its old place."""
         call = partial(self._call, allocation_id, private_ip, AllowReassociation=take)
-        again_until, errors = time.monotonic() + EC2_AGAIN_SECONDS, list[MoveFailedError]()
+        again_until, errors = time.monotonic() + EC2_RETRY_WINDOW_SECONDS, list[Ec2Error]()
         for name in self._names(interface_id, instance_id):
             if errors and time.monotonic() > again_until:
                 if name in self._refused_at:
                     break
                 text = f"no time is left to try by {name} after {errors[0]}"
-                raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
+                raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
             try:
-                answer = call(name, once if errors else ask)
-            except MoveFailedError as error:
+                answer = call(name, call_once if errors else call_with_retry)
+            except Ec2Error as error:
                 if not error.is_denial:
                     raise
                 self._refused_at[name] = time.monotonic()
@@ -87,7 +87,7 @@ class Ec2Addresses:
                 continue
             self._refused_at.pop(name, None)
             return str(answer["AssociationId"])
-        raise min(errors, key=lambda error: error.code == NOT_ALLOWED)
+        raise min(errors, key=lambda error: error.code == UNAUTHORIZED)
 
     def _names(self, *ids: str) -> list[str]:
         """The ids in the order to try: the instance first, unless it was refused more recently."""
@@ -103,15 +103,15 @@ class Ec2Addresses:
     def disassociate(self, association_id: str) -> None:
         """One DisassociateAddress; an association that is gone was removed before."""
         try:
-            ask(self._client.disassociate_address, AssociationId=association_id)
-        except MoveFailedError as error:
+            call_with_retry(self._client.disassociate_address, AssociationId=association_id)
+        except Ec2Error as error:
             if error.code != "InvalidAssociationID.NotFound":
                 raise
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """One DescribeAddresses, which may lag behind an association."""
         time.sleep(after_ms / 1000)
-        answer = ask(self._client.describe_addresses, AllocationIds=[allocation_id])
+        answer = call_with_retry(self._client.describe_addresses, AllocationIds=[allocation_id])
         return _association(answer["Addresses"][0])
 
     def dry_run(
@@ -120,32 +120,34 @@ class Ec2Addresses:
         """One AssociateAddress with DryRun, or one by each name."""
         call, codes = partial(self._call, allocation_id, private_ip, AllowReassociation=True), []
         for name in self._names(interface_id, instance_id):
-            code: str | None = call(name, refused)
+            code: str | None = call(name, call_dry_run)
             if code is None:
                 return None
-            if code == NOT_ALLOWED:
+            if code == UNAUTHORIZED:
                 self._refused_at[name] = time.monotonic()
             codes.append(code)
-        return min(codes, key=lambda code: code == NOT_ALLOWED)
+        return min(codes, key=lambda code: code == UNAUTHORIZED)
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """One DescribeAddresses by tag."""
         wanted = {"Name": "tag-key", "Values": [TAG_CLUSTER]}
         if cluster_id is not None:
             wanted = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
-        answer = once(self._client.describe_addresses, Filters=[wanted])
+        answer = call_once(self._client.describe_addresses, Filters=[wanted])
         of_cluster: dict[str, list[AddressTypeDef]] = {}
         for found in answer["Addresses"]:
-            of_cluster.setdefault(as_map(found.get("Tags", []))[TAG_CLUSTER], []).append(found)
+            of_cluster.setdefault(tags_to_dict(found.get("Tags", []))[TAG_CLUSTER], []).append(
+                found
+            )
         return {
-            cluster: Tagged(
+            cluster: TaggedAddresses(
                 tuple(_address(each, self._stack) for each in found),
                 {each["AllocationId"]: _association(each) for each in found},
             )
             for cluster, found in of_cluster.items()
         }
 
-    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002 - as `Kind`
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002 - as `Kind`
         """Nothing: the whole Internet reaches an Elastic IP."""
         return []
 
@@ -156,16 +158,16 @@ def public_ip(described: Mapping[str, Any]) -> str:
 
 
 def _address(found: AddressTypeDef, stack: str) -> Address:
-    tags = as_map(found.get("Tags", []))
+    tags = tags_to_dict(found.get("Tags", []))
     tag_it = f"aws ec2 create-tags --resources {found['AllocationId']} --tags"
     return Address(
         resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
         allocation_id=found["AllocationId"],
-        public_ip=public_ip(found),
-        private_ip_index=whole(tags, TAG_PRIVATE_IP_INDEX),
-        serve_without=is_true(tags, TAG_SERVE_WITHOUT, default=True),
-        advice="" if TAG_STACK in tags else f"{tag_it} Key={TAG_STACK},Value={stack}",
-        wrong_tags=wrong_stack(tags, stack) or wrong_of_address(tags),
+        ip=public_ip(found),
+        private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
+        serve_without=read_boolean(tags, TAG_SERVE_WITHOUT, default=True),
+        stack_tag_advice="" if TAG_STACK in tags else f"{tag_it} Key={TAG_STACK},Value={stack}",
+        tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
         association_id=found.get("AssociationId") or None,
         interface_id=found.get("NetworkInterfaceId") or None,
     )

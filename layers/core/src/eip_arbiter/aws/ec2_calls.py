@@ -15,8 +15,8 @@ from botocore.exceptions import (
 )
 from botocore.parsers import ResponseParserError
 
-from eip_arbiter.ports import NOT_FREE, FailureKind, MoveFailedError
-from eip_arbiter.settings import EC2_AGAIN_SECONDS, EC2_PAUSE_SECONDS
+from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error, FailureKind
+from eip_arbiter.settings import EC2_RETRY_DELAY_SECONDS, EC2_RETRY_WINDOW_SECONDS
 
 THROTTLING_CODES = (
     "RequestLimitExceeded",
@@ -27,7 +27,7 @@ THROTTLING_CODES = (
 )
 
 
-def classify(error: ClientError | BotoCoreError | ResponseParserError) -> MoveFailedError:
+def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> Ec2Error:
     """Convert a client's exception. This is the only place that classifies EC2's errors.
 
     From HTTP status 500 on, EC2 may have run the call, whatever the code says. See
@@ -36,7 +36,7 @@ def classify(error: ClientError | BotoCoreError | ResponseParserError) -> MoveFa
     if not isinstance(error, ClientError):
         never_connected = isinstance(error, ConnectTimeoutError | EndpointConnectionError)
         kind = FailureKind.NOT_SENT if never_connected else FailureKind.UNKNOWN
-        return MoveFailedError(type(error).__name__, str(error), kind)
+        return Ec2Error(type(error).__name__, str(error), kind)
     status = error.response["ResponseMetadata"]["HTTPStatusCode"]
     # A proxy or load balancer can respond without an error code.
     code = error.response.get("Error", {}).get("Code") or str(status)
@@ -45,34 +45,34 @@ def classify(error: ClientError | BotoCoreError | ResponseParserError) -> MoveFa
     elif status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.REQUEST_TIMEOUT:
         kind = FailureKind.UNKNOWN
     else:
-        kind = FailureKind.REJECTED if code == NOT_FREE else FailureKind.DENIED
-    return MoveFailedError(code, str(error), kind)
+        kind = FailureKind.REJECTED if code == ALREADY_ASSOCIATED else FailureKind.DENIED
+    return Ec2Error(code, str(error), kind)
 
 
-def ask(call: Callable[..., Any], **parameters: Any) -> Any:
+def call_with_retry(call: Callable[..., Any], **parameters: Any) -> Any:
     """One EC2 call, made again where it was throttled or cut off, within `EC2_CALL_MS` in all.
 
     Raises:
         MoveFailedError: EC2 refused, or did not answer in time.
     """
-    again_until = time.monotonic() + EC2_AGAIN_SECONDS - EC2_PAUSE_SECONDS
+    again_until = time.monotonic() + EC2_RETRY_WINDOW_SECONDS - EC2_RETRY_DELAY_SECONDS
     try:
-        return once(call, **parameters)
-    except MoveFailedError as error:
+        return call_once(call, **parameters)
+    except Ec2Error as error:
         first = error
         if first.is_permanent or time.monotonic() > again_until:
             raise
-    time.sleep(EC2_PAUSE_SECONDS)
+    time.sleep(EC2_RETRY_DELAY_SECONDS)
     try:
-        return once(call, **parameters)
-    except MoveFailedError as second:
+        return call_once(call, **parameters)
+    except Ec2Error as second:
         # The first one may still be under way where it was cut off, whatever EC2 says to this one.
         if not first.is_definite:
             second.kind = FailureKind.UNKNOWN
         raise
 
 
-def once(call: Callable[..., Any], **parameters: Any) -> Any:
+def call_once(call: Callable[..., Any], **parameters: Any) -> Any:
     """One EC2 call.
 
     Raises:
@@ -81,10 +81,10 @@ def once(call: Callable[..., Any], **parameters: Any) -> Any:
     try:
         return call(**parameters)
     except (ClientError, BotoCoreError, ResponseParserError) as error:
-        raise classify(error) from error
+        raise classify_error(error) from error
 
 
-def refused(call: Callable[..., Any], **parameters: Any) -> str | None:
+def call_dry_run(call: Callable[..., Any], **parameters: Any) -> str | None:
     """Make a dry run, and return the code with which EC2 would refuse the call, or None.
 
     Only the code is returned, because EC2's message differs from call to call.
@@ -94,19 +94,19 @@ def refused(call: Callable[..., Any], **parameters: Any) -> str | None:
             about the real call.
     """
     try:
-        once(call, **parameters, DryRun=True)
-    except MoveFailedError as error:
+        call_once(call, **parameters, DryRun=True)
+    except Ec2Error as error:
         if not error.is_permanent:
             raise
         return None if error.code == "DryRunOperation" else error.code
     raise AssertionError("a dry run always ends in an error")
 
 
-def listed(call: Callable[..., Any], what: str, **parameters: Any) -> list[Any]:
+def call_paginated(call: Callable[..., Any], what: str, **parameters: Any) -> list[Any]:
     """What all pages of an answer list under this key; each is asked for `once`."""
     found = []
     while True:
-        answer = once(call, **parameters)
+        answer = call_once(call, **parameters)
         found += answer[what]
         if not answer.get("NextToken"):
             return found

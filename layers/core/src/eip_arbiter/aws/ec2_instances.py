@@ -11,10 +11,10 @@ from eip_arbiter.aws.tags import (
     TAG_INTERFACE,
     TAG_NOFAILOVER,
     TAG_PRIORITY,
-    as_map,
-    is_true,
-    whole,
-    wrong_of_instance,
+    read_boolean,
+    read_integer,
+    tags_to_dict,
+    validate_instance_tags,
 )
 from eip_arbiter.decision.snapshot import Node
 
@@ -28,7 +28,7 @@ _AWS = "amazon"
 
 def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
     """The cluster of an instance, "" without the tag, and its facts; None without an interface."""
-    tags = as_map(instance.get("Tags", []))
+    tags = tags_to_dict(instance.get("Tags", []))
     interfaces = instance.get("NetworkInterfaces", [])
     # AWS does not say that a terminated instance is described without its interfaces.
     if not interfaces or instance.get("State", {}).get("Name") == "terminated":
@@ -39,11 +39,11 @@ def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         instance_id=instance["InstanceId"],
         interface_id=interface["NetworkInterfaceId"],
         private_ips=_private_ips(interface),
-        priority=whole(tags, TAG_PRIORITY),
-        nofailover=is_true(tags, TAG_NOFAILOVER),
-        takes_any=interface.get("SourceDestCheck") is False,
-        several_interfaces=len(interfaces) > 1,
-        wrong_tags=wrong_of_instance(tags, given, interface["NetworkInterfaceId"]),
+        priority=read_integer(tags, TAG_PRIORITY),
+        nofailover=read_boolean(tags, TAG_NOFAILOVER),
+        source_dest_check_off=interface.get("SourceDestCheck") is False,
+        has_multiple_interfaces=len(interfaces) > 1,
+        tag_errors=validate_instance_tags(tags, given, interface["NetworkInterfaceId"]),
         own_elastic_ips={
             place["PrivateIpAddress"]: public_ip(place["Association"])
             for each in interfaces

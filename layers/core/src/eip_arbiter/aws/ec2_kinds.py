@@ -6,16 +6,16 @@ from typing import Protocol
 
 from eip_arbiter.floating_ips import FloatingIps
 from eip_arbiter.ports import (
-    NOT_CHANGED,
+    ROUTES_NOT_CHANGED,
     Association,
+    Ec2Error,
     FailureKind,
-    MoveFailedError,
-    Surveyed,
-    Tagged,
+    TaggedAddresses,
+    TagScan,
 )
 
 
-class Kind(FloatingIps, Protocol):
+class AddressProvider(FloatingIps, Protocol):
     """One kind: the calls that move it, and those that only look.
 
     Each call raises `MoveFailedError` if EC2 refuses it or does not answer in time.
@@ -27,17 +27,17 @@ class Kind(FloatingIps, Protocol):
     def knows(self, any_id: str) -> bool:
         """Whether an address or association with this id is of this kind."""
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
 
-    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
         """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
 
 
 class Kinds:
     """All of them as one."""
 
-    def __init__(self, *kinds: Kind) -> None:
+    def __init__(self, *kinds: AddressProvider) -> None:
         self._kinds = kinds
 
     def associate(
@@ -68,7 +68,7 @@ class Kinds:
         """As `Kind`."""
         return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip, instance_id)
 
-    def surveyed(self, cluster_id: str | None = None) -> Surveyed:
+    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
         """The tagged addresses of all kinds; of one cluster if it is named.
 
         Trouble with one kind must not stop the clusters that have only others.
@@ -76,30 +76,31 @@ class Kinds:
         Raises:
             MoveFailedError: EC2 told of none of the kinds.
         """
-        clusters: dict[str, Tagged] = {}
-        failed: dict[str, MoveFailedError] = {}
+        clusters: dict[str, TaggedAddresses] = {}
+        failed: dict[str, Ec2Error] = {}
         for kind in self._kinds:
             try:
                 found = kind.tagged(cluster_id)
-            except MoveFailedError as error:
+            except Ec2Error as error:
                 failed[kind.name] = error
                 continue
             for cluster, tagged in found.items():
-                before = clusters.get(cluster, Tagged())
-                clusters[cluster] = Tagged(
-                    (*before.addresses, *tagged.addresses), {**before.places, **tagged.places}
+                before = clusters.get(cluster, TaggedAddresses())
+                clusters[cluster] = TaggedAddresses(
+                    (*before.addresses, *tagged.addresses),
+                    {**before.associations, **tagged.associations},
                 )
         if len(failed) == len(self._kinds):
             raise next(iter(failed.values()))
-        return Surveyed(clusters, {kind: str(error) for kind, error in failed.items()})
+        return TagScan(clusters, {kind: str(error) for kind, error in failed.items()})
 
-    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
         """As `Kind`, of all kinds together."""
-        return [each for kind in self._kinds for each in kind.reached(cluster_id)]
+        return [each for kind in self._kinds for each in kind.check_reachability(cluster_id)]
 
-    def _of(self, any_id: str) -> Kind:
+    def _of(self, any_id: str) -> AddressProvider:
         for kind in self._kinds:
             if kind.knows(any_id):
                 return kind
         text = f"{any_id} is an overlay address, and OverlayAddresses of this stack is not yes"
-        raise MoveFailedError(NOT_CHANGED, text, FailureKind.REJECTED)
+        raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)

@@ -12,17 +12,17 @@ from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from eip_arbiter.aws.ec2_calls import listed, once, refused
-from eip_arbiter.aws.route_tables import KIND, Place, carried, reach, target, where
-from eip_arbiter.aws.route_tags import DECLARED, TAG_ROUTES, declared, wrong_entries
-from eip_arbiter.aws.tags import wrong_stack
+from eip_arbiter.aws.ec2_calls import call_dry_run, call_once, call_paginated
+from eip_arbiter.aws.route_tables import ROUTE_KIND, RouteSet, carried, reach, target, where
+from eip_arbiter.aws.route_tags import ROUTE_TAG_PREFIX, TAG_ROUTES, declared, wrong_entries
+from eip_arbiter.aws.tags import validate_stack_tag
 from eip_arbiter.ports import (
-    NO_TIME_LEFT,
-    NOT_CHANGED,
+    DEADLINE_TOO_NEAR,
+    ROUTES_NOT_CHANGED,
     Association,
+    Ec2Error,
     FailureKind,
-    MoveFailedError,
-    Tagged,
+    TaggedAddresses,
 )
 from eip_arbiter.settings import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
@@ -36,7 +36,7 @@ NO_ROUTE = ("InvalidParameterValue", "InvalidRoute.NotFound")
 """EC2's codes where a route that is to be replaced is gone; the first has other reasons as well."""
 
 
-class Ec2Routes:
+class RouteProvider:
     """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`.
 
     `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`. The simulation replaces
@@ -56,7 +56,7 @@ class Ec2Routes:
         self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
         self._client, self._looks, self._stack = client, looks, stack
 
-    name = KIND
+    name = ROUTE_KIND
 
     def knows(self, any_id: str) -> bool:
         """Whether an address or association with this id is a route."""
@@ -80,13 +80,13 @@ class Ec2Routes:
         Raises:
             MoveFailedError: names each table that does not lead there; the others do.
         """
-        place, ends = Place.of(allocation_id), self._monotonic() + EC2_CALL_MS / 1000
+        place, ends = RouteSet.of(allocation_id), self._monotonic() + EC2_CALL_MS / 1000
         try:
             elsewhere = self._elsewhere(place, interface_id)
             left, make = elsewhere if told else place.tables, True
-        except MoveFailedError as unseen:
+        except Ec2Error as unseen:
             if unseen.is_permanent:
-                raise MoveFailedError(NOT_CHANGED, str(unseen), FailureKind.REJECTED) from unseen
+                raise Ec2Error(ROUTES_NOT_CHANGED, str(unseen), FailureKind.REJECTED) from unseen
             # EC2 does not tell. To set a route twice does no harm, but to make one that nobody
             # declares any more would.
             left, make = place.tables, False
@@ -100,7 +100,7 @@ class Ec2Routes:
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """One DescribeRouteTables, which may lag behind a change."""
         self._sleep(after_ms / 1000)
-        place = Place.of(allocation_id)
+        place = RouteSet.of(allocation_id)
         return where(place, self._seen(place))
 
     def dry_run(self, allocation_id: str, interface_id: str, *_place: str) -> str | None:
@@ -108,14 +108,14 @@ class Ec2Routes:
 
         A refusal for one table is definite even if EC2 does not respond for another.
         """
-        place = Place.of(allocation_id)
-        inconclusive: list[MoveFailedError] = []
+        place = RouteSet.of(allocation_id)
+        inconclusive: list[Ec2Error] = []
 
         def refusal(table: str) -> str | None:
             route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
             try:
-                code = refused(self._client.replace_route, **route)
-            except MoveFailedError as error:
+                code = call_dry_run(self._client.replace_route, **route)
+            except Ec2Error as error:
                 inconclusive.append(error)
                 return None
             return code and f"{code} ({table})"
@@ -126,19 +126,19 @@ class Ec2Routes:
             raise inconclusive[0]
         return next(iter(refusals), None)
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, Tagged]:
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """One DescribeRouteTables, and one call more for each prefix list."""
-        found: dict[str, Tagged] = {}
+        found: dict[str, TaggedAddresses] = {}
         for each in carried(_described(self._client, "tag-key", TAG_ROUTES)):
             if cluster_id not in (None, each.place.cluster):
                 continue
             address = each.address(self._wrong_list(each.place.destination), self._stack)
-            before = found.get(each.place.cluster, Tagged())
-            places = {**before.places, str(each.place): where(each.place, each.tables)}
-            found[each.place.cluster] = Tagged((*before.addresses, address), places)
+            before = found.get(each.place.cluster, TaggedAddresses())
+            places = {**before.associations, str(each.place): where(each.place, each.tables)}
+            found[each.place.cluster] = TaggedAddresses((*before.addresses, address), places)
         return found
 
-    def reached(self, cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
         """Which subnets reach the cluster's addresses: one DescribeRouteTables for each VPC."""
         of_cluster = [
             each
@@ -149,7 +149,7 @@ class Ec2Routes:
         tables = {vpc: _described(self._client, "vpc-id", vpc) for vpc in vpcs}
         return [reach(each, tables[each.tables[0]["VpcId"]]) for each in of_cluster]
 
-    def _seen(self, place: Place) -> list[RouteTableTypeDef]:
+    def _seen(self, place: RouteSet) -> list[RouteTableTypeDef]:
         return _described(self._looks, "route-table-id", *place.tables)
 
     def _wrong_list(self, destination: str) -> str:
@@ -161,14 +161,16 @@ class Ec2Routes:
         if not destination.startswith("pl-"):
             return ""
         try:
-            answer = once(self._client.get_managed_prefix_list_entries, PrefixListId=destination)
-        except MoveFailedError as error:
+            answer = call_once(
+                self._client.get_managed_prefix_list_entries, PrefixListId=destination
+            )
+        except Ec2Error as error:
             if not error.is_permanent:
                 raise
             return f"its entries cannot be read: {error.code}"
         return wrong_entries(entry["Cidr"] for entry in answer["Entries"])
 
-    def _elsewhere(self, place: Place, interface_id: str) -> tuple[str, ...]:
+    def _elsewhere(self, place: RouteSet, interface_id: str) -> tuple[str, ...]:
         """The tables that do not lead to the interface.
 
         Raises:
@@ -181,15 +183,15 @@ class Ec2Routes:
             if name not in tables or not _is_declared(tables[name], place, self._stack)
         ]
         if undeclared:
-            tag = f"{DECLARED}{place.destination}={place.cluster}"
+            tag = f"{ROUTE_TAG_PREFIX}{place.destination}={place.cluster}"
             text = f"{', '.join(undeclared)} is not tagged {tag} for this stack"
-            raise MoveFailedError(NOT_CHANGED, text, FailureKind.REJECTED)
+            raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)
         return tuple(
             name for name in place.tables if target(tables[name], place.destination) != interface_id
         )
 
     def _change(
-        self, place: Place, tables: Collection[str], interface_id: str, ends: float, make: bool
+        self, place: RouteSet, tables: Collection[str], interface_id: str, ends: float, make: bool
     ) -> None:
         """Changes these tables side by side; `make` as in `_lead`.
 
@@ -199,7 +201,7 @@ class Ec2Routes:
         if not self._has_time(ends):
             # As before a call for an Elastic IP: an invocation that stalled must not act late.
             text = "the look at the route tables left no time for the change"
-            raise MoveFailedError(NO_TIME_LEFT, text, FailureKind.NOT_SENT)
+            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
         with self._new_pool(min(len(tables), SIDE_BY_SIDE)) as pool:
             errors = pool.map(lambda t: self._lead(place, t, interface_id, ends, make), tables)
             answers = zip(tables, errors, strict=True)
@@ -208,21 +210,21 @@ class Ec2Routes:
             raise _unfinished(place, failed)
 
     def _lead(
-        self, place: Place, table: str, interface_id: str, ends: float, make: bool
-    ) -> MoveFailedError | None:
+        self, place: RouteSet, table: str, interface_id: str, ends: float, make: bool
+    ) -> Ec2Error | None:
         """Changes the route in one table; returns what went wrong.
 
         One that is gone is made anew if `make`, and if there is time left for a second call.
         """
         route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
         try:
-            once(self._client.replace_route, **route)
-        except MoveFailedError as error:
+            call_once(self._client.replace_route, **route)
+        except Ec2Error as error:
             if error.code not in NO_ROUTE or not make or not self._has_time(ends):
                 return error
             try:
-                once(self._client.create_route, **route)
-            except MoveFailedError as second:
+                call_once(self._client.create_route, **route)
+            except Ec2Error as second:
                 return second
         return None
 
@@ -231,7 +233,7 @@ class Ec2Routes:
         return self._monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= ends
 
 
-def _unfinished(place: Place, failed: Mapping[str, MoveFailedError]) -> MoveFailedError:
+def _unfinished(place: RouteSet, failed: Mapping[str, Ec2Error]) -> Ec2Error:
     """One error for all tables that failed.
 
     It is a denial, after which another node may fare better, only where EC2 refuses the node's
@@ -243,16 +245,18 @@ def _unfinished(place: Place, failed: Mapping[str, MoveFailedError]) -> MoveFail
         kind = FailureKind.UNKNOWN
     else:
         kind = FailureKind.REJECTED if first.is_denial and not is_of_node else first.kind
-    return MoveFailedError(
-        first.code if is_of_node or first.kind is FailureKind.THROTTLED else NOT_CHANGED,
+    return Ec2Error(
+        first.code if is_of_node or first.kind is FailureKind.THROTTLED else ROUTES_NOT_CHANGED,
         f"{', '.join(failed)} (of {len(place.tables)} tables) not changed: {first}",
         kind,
     )
 
 
-def _is_declared(table: RouteTableTypeDef, place: Place, stack: str) -> bool:
+def _is_declared(table: RouteTableTypeDef, place: RouteSet, stack: str) -> bool:
     found = declared(table).get(place.destination)
-    return bool(found and found.cluster == place.cluster and not wrong_stack(found.options, stack))
+    return bool(
+        found and found.cluster == place.cluster and not validate_stack_tag(found.options, stack)
+    )
 
 
 def _described(client: EC2Client, name: str, *values: str) -> list[RouteTableTypeDef]:
@@ -262,4 +266,4 @@ def _described(client: EC2Client, name: str, *values: str) -> list[RouteTableTyp
         MoveFailedError: EC2 refused or did not answer in time.
     """
     wanted = [{"Name": name, "Values": list(values)}]
-    return listed(client.describe_route_tables, "RouteTables", Filters=wanted)
+    return call_paginated(client.describe_route_tables, "RouteTables", Filters=wanted)

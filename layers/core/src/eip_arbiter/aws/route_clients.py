@@ -14,7 +14,7 @@ from botocore.session import Session
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
 
-MakeEc2 = Callable[[Config], "EC2Client"]
+Ec2ClientFactory = Callable[[Config], "EC2Client"]
 _STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
 """Credentials are renewed long before they end, and a move must not wait for a silent STS."""
 _PROFILE = """\
@@ -26,7 +26,7 @@ sts_regional_endpoints = regional
 """
 
 
-def as_role(role_arn: str) -> MakeEc2:
+def build_client_factory(role_arn: str) -> Ec2ClientFactory:
     """Makes clients that act as this role, or as the function itself without one.
 
     botocore assumes a role and renews its credentials by a profile, which it reads from a file.

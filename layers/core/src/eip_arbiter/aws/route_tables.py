@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
-from eip_arbiter.aws.route_tags import DECLARED, Declared, declared
-from eip_arbiter.aws.tags import TAG_STACK, wrong_stack
+from eip_arbiter.aws.route_tags import ROUTE_TAG_PREFIX, RouteTag, declared
+from eip_arbiter.aws.tags import TAG_STACK, validate_stack_tag
 from eip_arbiter.decision.route_targets import build_location_id
 from eip_arbiter.decision.snapshot import Address
 from eip_arbiter.ports import Association
@@ -16,12 +16,12 @@ from eip_arbiter.ports import Association
 if TYPE_CHECKING:
     from mypy_boto3_ec2.type_defs import RouteTableTypeDef, RouteTypeDef
 
-KIND = "route"
+ROUTE_KIND = "route"
 _DESTINATIONS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RouteSet:
     """Which routes an address is, and whose: its id says it, `rtb-1,rtb-2:10.99.0.10/32=web`."""
 
     tables: tuple[str, ...]
@@ -29,7 +29,7 @@ class Place:
     cluster: str
 
     @classmethod
-    def of(cls, allocation_id: str) -> Place:
+    def of(cls, allocation_id: str) -> RouteSet:
         """The routes that an id names."""
         tables, _, declared_as = allocation_id.partition(":")
         destination, _, cluster = declared_as.partition("=")
@@ -49,19 +49,19 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Carried:
+class OverlayIp:
     """An address and the tables that carry it, each with what its tag says of it."""
 
-    place: Place
+    place: RouteSet
     tables: tuple[RouteTableTypeDef, ...]
-    said: tuple[Declared, ...]
+    said: tuple[RouteTag, ...]
 
     @property
     def wrong(self) -> str:
         """Why it cannot be taken as it is declared; "" if it can."""
         destination = self.place.destination
         if any(other != self.said[0] for other in self.said):
-            return f"its route tables have different tags {DECLARED}{destination}"
+            return f"its route tables have different tags {ROUTE_TAG_PREFIX}{destination}"
         return self.said[0].wrong_of(destination) or _in_range(destination, self.tables[0])
 
     def address(self, wrong: str = "", stack: str = "") -> Address:
@@ -72,30 +72,34 @@ class Carried:
         return Address(
             resource=said.resource,
             allocation_id=str(self.place),
-            public_ip=self.place.destination.partition("/")[0],
-            kind=KIND,
+            ip=self.place.destination.partition("/")[0],
+            kind=ROUTE_KIND,
             private_ip_index=None,
             serve_without=said.serve_without,
-            wrong_tags=self.wrong or wrong or wrong_stack(said.options, stack),
-            advice="" if TAG_STACK in said.options else f"add stack={stack} to each table's tag",
+            tag_errors=self.wrong or wrong or validate_stack_tag(said.options, stack),
+            stack_tag_advice=""
+            if TAG_STACK in said.options
+            else f"add stack={stack} to each table's tag",
             association_id=association.association_id if association else None,
             interface_id=association.interface_id if association else None,
         )
 
 
-def carried(tables: Iterable[RouteTableTypeDef]) -> Iterator[Carried]:
+def carried(tables: Iterable[RouteTableTypeDef]) -> Iterator[OverlayIp]:
     """The addresses that these tables carry. One address belongs to one VPC."""
-    found: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, Declared]]] = {}
+    found: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, RouteTag]]] = {}
     for table in sorted(tables, key=lambda table: table["RouteTableId"]):
         for destination, said in declared(table).items():
             key = said.cluster, table.get("VpcId", ""), destination
             found.setdefault(key, []).append((table, said))
     for (cluster, _, destination), carrying in sorted(found.items()):
-        place = Place(tuple(table["RouteTableId"] for table, _ in carrying), destination, cluster)
-        yield Carried(place, *zip(*carrying, strict=True))
+        place = RouteSet(
+            tuple(table["RouteTableId"] for table, _ in carrying), destination, cluster
+        )
+        yield OverlayIp(place, *zip(*carrying, strict=True))
 
 
-def where(place: Place, tables: Collection[RouteTableTypeDef]) -> Association | None:
+def where(place: RouteSet, tables: Collection[RouteTableTypeDef]) -> Association | None:
     """Where an address is: at the interface that every table leads to.
 
     Where they differ it is nowhere as a whole; then `interface_id` is a composite ID.
@@ -115,7 +119,7 @@ def target(table: RouteTableTypeDef, destination: str) -> str:
     return route.get("NetworkInterfaceId") or route.get("GatewayId") or "another-target"
 
 
-def reach(address: Carried, of_vpc: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
+def reach(address: OverlayIp, of_vpc: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
     """Whose packets find the address, and whether that is fine.
 
     `of_vpc` are all tables of its VPC, tagged or not.
@@ -144,7 +148,7 @@ def _route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
     return next((route for route in routes if destination in map(route.get, _DESTINATIONS)), None)
 
 
-def _is_dead(table: RouteTableTypeDef, place: Place) -> bool:
+def _is_dead(table: RouteTableTypeDef, place: RouteSet) -> bool:
     route = _route(table, place.destination)
     return route is not None and route.get("State") == "blackhole"
 

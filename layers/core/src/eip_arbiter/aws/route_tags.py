@@ -16,9 +16,9 @@ from eip_arbiter.aws.tags import (
     TAG_RESOURCE,
     TAG_SERVE_WITHOUT,
     TAG_STACK,
-    as_map,
-    is_true,
-    wrong_of_address,
+    read_boolean,
+    tags_to_dict,
+    validate_address_tags,
 )
 
 if TYPE_CHECKING:
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 TAG_ROUTES = "eip-arbiter:routes"
 """On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
 the keys below, which name the destinations."""
-DECLARED = "eip-arbiter:route:"
+ROUTE_TAG_PREFIX = "eip-arbiter:route:"
 _OPTIONS = (TAG_RESOURCE, TAG_SERVE_WITHOUT, TAG_STACK)
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class RouteTag:
     """What one table says of one destination; `options` are by the keys of an address's tags."""
 
     cluster: str
@@ -46,7 +46,7 @@ class Declared:
     @property
     def serve_without(self) -> bool:
         """Whether the service may start before the routes lead to its node."""
-        return is_true(self.options, TAG_SERVE_WITHOUT, default=True)
+        return read_boolean(self.options, TAG_SERVE_WITHOUT, default=True)
 
     def wrong_of(self, destination: str) -> str:
         """Which of it cannot be taken; "" for nothing. Nothing can be taken instead."""
@@ -54,25 +54,25 @@ class Declared:
         found = [
             "" if _is_single(destination) else "only a /32, a /128 or a prefix list is moved",
             f"nobody knows its {unknown[0].rpartition(':')[2]}" if unknown else "",
-            wrong_of_address(self.options),
+            validate_address_tags(self.options),
         ]
         return "; ".join(text for text in found if text)
 
 
-def declared(table: RouteTableTypeDef) -> dict[str, Declared]:
+def declared(table: RouteTableTypeDef) -> dict[str, RouteTag]:
     """By destination, what a table's tags say; a value without a cluster declares nothing."""
-    tags = as_map(table.get("Tags", []))
+    tags = tags_to_dict(table.get("Tags", []))
     return {
-        _canonical(key.removeprefix(DECLARED)): _read(value)
+        _canonical(key.removeprefix(ROUTE_TAG_PREFIX)): _read(value)
         for key, value in tags.items()
-        if key.startswith(DECLARED) and value.split()
+        if key.startswith(ROUTE_TAG_PREFIX) and value.split()
     }
 
 
-def _read(value: str) -> Declared:
+def _read(value: str) -> RouteTag:
     cluster, *options = value.split()
     pairs = (option.partition("=") for option in options)
-    return Declared(cluster, {f"eip-arbiter:{name}": said for name, _, said in pairs})
+    return RouteTag(cluster, {f"eip-arbiter:{name}": said for name, _, said in pairs})
 
 
 def _canonical(destination: str) -> str:

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import Any
 
 from eip_contract import state_item as key
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 from eip_contract.reason_code import ReasonCode
-from eip_contract.report import OrderProgress, ResourceState
+from eip_contract.report import RequestProgress, ResourceState
 from eip_contract.vote import Ballot, Vote
 
 from eip_arbiter.aws.codec import Codec, Key, read_positional
@@ -22,19 +22,19 @@ from eip_arbiter.decision.last_report import LastReport
 from eip_arbiter.decision.membership import Membership
 from eip_arbiter.decision.snapshot import (
     Address,
-    Ec2Evidence,
-    FormerReport,
+    ClusterState,
+    FailoverRequest,
     HistoryEntry,
+    InstanceStateEvent,
     Node,
-    Order,
     Phase,
-    Snapshot,
-    Taken,
+    Takeover,
+    Tombstone,
 )
 
-ALARMS, EVIDENCE, WHO = "al", "e", "w"
+CHALLENGES, INSTANCE_EVENTS, MEMBERSHIP_KEY = "al", "e", "w"
 PAUSED_BY, PAUSE_REPLACED = "pb", "pr"
-WAITING = "x"
+OUTBOX = "x"
 """Lines by their version, as text; not there before the first one."""
 STATES, CHANCES = "k", "c"
 """In a report's record, by resource: the required fields of its state, and the optional ones."""
@@ -42,12 +42,12 @@ REASON_CODES = "rc"
 """In a report's record, by resource. An older stack would reject a longer list in `CHANCES`."""
 
 
-def _from_progress(order: OrderProgress) -> list[str]:
+def _from_progress(order: RequestProgress) -> list[str]:
     """Only of a failure does anybody ask why; the item has to stay small."""
     return [order.id, order.state, *([order.detail] if order.state == "failed" else [])]
 
 
-def _by_instance(name: str, of: type[Answer | Taken | Vote]) -> Key:
+def _by_instance(name: str, of: type[Reply | Takeover | Vote]) -> Key:
     return Key(
         name,
         lambda raw: {instance: read_positional(of, fields) for instance, fields in raw.items()},
@@ -62,10 +62,10 @@ NODE = Codec(
     priority="p",
     nofailover=key.NOFAILOVER,
     own_elastic_ips=key.OWN_ELASTIC_IPS,
-    wrong_tags=key.WRONG_TAGS,
-    takes_any=key.TAKES_ANY,
-    several_interfaces="si",
-    registered_for="ri",
+    tag_errors=key.TAG_ERRORS,
+    source_dest_check_off=key.SOURCE_DEST_CHECK_OFF,
+    has_multiple_interfaces="si",
+    registered_incarnation="ri",
 )
 _REPORT = Codec(
     LastReport,
@@ -73,7 +73,7 @@ _REPORT = Codec(
     seq=key.SEQ,
     node_name=key.NODE_NAME,
     received_at_ms="t",
-    late_ms=key.LATE,
+    delay_ms=key.DELAY,
     next_report_within_ms="w",
     pacemaker_state="p",
     quorate="q",
@@ -86,21 +86,21 @@ _REPORT = Codec(
     left="lf",
     followed="fo",
     ballot=Key(key.BALLOT, lambda raw: read_positional(Ballot, raw)),
-    order=Key("o", lambda raw: read_positional(OrderProgress, raw), _from_progress),
+    request=Key("o", lambda raw: read_positional(RequestProgress, raw), _from_progress),
 )
 _ORDER = Codec(
-    Order,
-    id=key.ORDER_ID,
-    target=key.ORDER_TARGET,
-    force=key.ORDER_FORCE,
+    FailoverRequest,
+    id=key.REQUEST_ID,
+    target=key.REQUEST_TARGET,
+    force=key.REQUEST_FORCE,
     issued_at_ms="at",
-    until_ms=key.ORDER_UNTIL,
-    holder="h",
+    until_ms=key.REQUEST_UNTIL,
+    previous_holder="h",
 )
 ADDRESS = Codec(
     Address,
     allocation_id=key.ALLOCATION,
-    public_ip=key.PUBLIC_IP,
+    ip=key.IP,
     kind=key.KIND,
     private_ip_index=Key(
         key.PRIVATE_IP_INDEX,
@@ -116,20 +116,20 @@ ADDRESS = Codec(
     deadline_ms="d",
     changed_at_ms="ch",
     rule="r",
-    order=Key(key.ORDER, _ORDER.read, _ORDER.write),
-    ended_orders="eo",
-    answers=_by_instance(key.ANSWERS, Answer),
-    taken=_by_instance("tk", Taken),
+    request=Key(key.REQUEST, _ORDER.read, _ORDER.write),
+    ended_requests="eo",
+    replies=_by_instance(key.REPLIES, Reply),
+    takeovers=_by_instance("tk", Takeover),
     granted_at_ms="g",
-    moves_in_a_row="n",
-    denials="dn",
+    consecutive_failovers="n",
+    false_drift_count="dn",
     denied_term="no",
     throttled=Key("tu", bool),
     target_stopped=key.TARGET_STOPPED,
-    found_at_ms="fa",
-    foreign="fo",
+    discovered_at_ms="fa",
+    is_foreign="fo",
 )
-EC2_EVIDENCE = Codec(Ec2Evidence, state="s", at_ms="t", incarnation="i")
+EC2_EVIDENCE = Codec(InstanceStateEvent, state="s", at_ms="t", incarnation="i")
 _LINE = Codec(
     HistoryEntry,
     at_ms="at",
@@ -140,48 +140,50 @@ _LINE = Codec(
     rule="u",
     facts=Key("f", HistoryFacts.from_json, HistoryFacts.to_json),
 )
-_FORMER = Codec(FormerReport, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
-MEMBERSHIP = Codec(Membership, members="m", joining="j", strangers="s")
+_FORMER = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
+MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s")
 VOTES = _by_instance(key.VOTES, Vote)
 _CLUSTER = Codec(
-    Snapshot,
+    ClusterState,
     version=key.VERSION,
     table_id=key.TABLE_ID,
     paused_until_ms=key.PAUSED_UNTIL,
     paused_by=PAUSED_BY,
-    pause_replaced=PAUSE_REPLACED,
-    membership=Key(WHO, MEMBERSHIP.read),
+    replaced_pause=PAUSE_REPLACED,
+    membership=Key(MEMBERSHIP_KEY, MEMBERSHIP.read),
     votes=VOTES,
 )
 
 
-def to_snapshot(cluster_id: str, item: Mapping[str, Any]) -> Snapshot:
+def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
     """The snapshot of a plain item."""
-    former = [(instance, _FORMER.read(raw)) for instance, raw in item.get(key.FORMER, {}).items()]
+    former = [
+        (instance, _FORMER.read(raw)) for instance, raw in item.get(key.TOMBSTONES, {}).items()
+    ]
     lines = [
-        _to_line(cluster_id, int(version), raw) for version, raw in item.get(WAITING, {}).items()
+        _to_line(cluster_id, int(version), raw) for version, raw in item.get(OUTBOX, {}).items()
     ]
     return _CLUSTER.read(
         item,
         cluster_id=cluster_id,
-        nodes={instance: _to_node(instance, item) for instance in item[key.MEMBERS]},
+        nodes={instance: _to_node(instance, item) for instance in item[key.NODES]},
         addresses={r: ADDRESS.read(raw, resource=r) for r, raw in item[key.ADDRESSES].items()},
-        waiting=tuple(sorted(lines, key=lambda line: line.version)),
-        former=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
+        outbox=tuple(sorted(lines, key=lambda line: line.version)),
+        tombstones=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
     )
 
 
-def from_line(entry: HistoryEntry) -> dict[str, Any]:
+def encode_outbox_entry(entry: HistoryEntry) -> dict[str, Any]:
     """Return the record of a history entry that waits in the state item."""
-    return {**_LINE.write(entry), "s": entry.sentence}
+    return {**_LINE.write(entry), "s": entry.prefixed_message}
 
 
 def _to_line(cluster_id: str, version: int, raw: Mapping[str, Any]) -> HistoryEntry:
-    text = to_text(raw["s"], raw.get("u", ""))
-    return _LINE.read(raw, cluster_id=cluster_id, version=version, text=text)
+    text = strip_rule_prefix(raw["s"], raw.get("u", ""))
+    return _LINE.read(raw, cluster_id=cluster_id, version=version, message=text)
 
 
-def to_text(sentence: str, rule: str) -> str:
+def strip_rule_prefix(sentence: str, rule: str) -> str:
     """Return a history entry's text without the rule, which is also stored in front of it.
 
     The previous release expects that prefix, so entries stay readable after a rollback.
@@ -190,13 +192,13 @@ def to_text(sentence: str, rule: str) -> str:
 
 
 def _to_node(instance: str, item: Mapping[str, Any]) -> Node:
-    report, evidence = item[key.REPORTS].get(instance), item[EVIDENCE].get(instance)
+    report, evidence = item[key.REPORTS].get(instance), item[INSTANCE_EVENTS].get(instance)
     return NODE.read(
-        item[key.MEMBERS][instance],
+        item[key.NODES][instance],
         instance_id=instance,
         report=None if report is None else _to_report(report),
-        alarm_since_ms=item[ALARMS].get(instance),
-        ec2=None if evidence is None else EC2_EVIDENCE.read(evidence),
+        challenge_since_ms=item[CHALLENGES].get(instance),
+        ec2_event=None if evidence is None else EC2_EVIDENCE.read(evidence),
     )
 
 
@@ -213,27 +215,27 @@ def _to_report(raw: Mapping[str, Any]) -> LastReport:
     return _REPORT.read(raw, resources=resources)
 
 
-def from_snapshot(snapshot: Snapshot) -> dict[str, Any]:
+def encode_state_for_nodes(snapshot: ClusterState) -> dict[str, Any]:
     """What nodes read of the item, as the table has it after this snapshot."""
     nodes = snapshot.nodes.values()
     return {
         key.VERSION: snapshot.version,
         key.TABLE_ID: snapshot.table_id,
         key.PAUSED_UNTIL: snapshot.paused_until_ms,
-        key.MEMBERS: {node.instance_id: NODE.write(node) for node in nodes},
-        key.REPORTS: {n.instance_id: from_report(n.report) for n in nodes if n.report},
+        key.NODES: {node.instance_id: NODE.write(node) for node in nodes},
+        key.REPORTS: {n.instance_id: encode_report(n.report) for n in nodes if n.report},
         key.ADDRESSES: {name: ADDRESS.write(a) for name, a in snapshot.addresses.items()},
-        key.FORMER: from_former(snapshot.former),
+        key.TOMBSTONES: encode_tombstones(snapshot.tombstones),
         **({key.VOTES: VOTES.write(snapshot.votes)} if snapshot.votes else {}),
     }
 
 
-def from_former(former: Mapping[str, FormerReport]) -> dict[str, Any]:
+def encode_tombstones(former: Mapping[str, Tombstone]) -> dict[str, Any]:
     """What forgotten nodes had said last."""
     return {instance: _FORMER.write(report) for instance, report in former.items()}
 
 
-def from_report(report: LastReport) -> dict[str, Any]:
+def encode_report(report: LastReport) -> dict[str, Any]:
     """A report's record."""
     raw = _REPORT.write(report)
     raw[STATES] = {name: [r.state, r.for_ms] for name, r in report.resources.items()}
@@ -245,7 +247,7 @@ def from_report(report: LastReport) -> dict[str, Any]:
 
 def _from_chance(state: ResourceState) -> list[Any]:
     """The optional fields, without what is not said at the end."""
-    said = [state.could_run, state.next_node, state.why_not, state.claim, state.group]
+    said = [state.could_run, state.next_node, state.reason, state.claim, state.group]
     while said and said[-1] in (None, ""):
         said.pop()
     return said

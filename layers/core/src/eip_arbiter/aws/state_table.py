@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 from botocore.exceptions import BotoCoreError, ClientError
 from eip_contract import state_item as key
 
-from eip_arbiter.ports import StoreUnansweredError
+from eip_arbiter.ports import StoreError
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
@@ -128,8 +128,8 @@ def answered() -> Iterator[None]:
         raise _unanswered(error) from error
 
 
-def _unanswered(error: Exception) -> StoreUnansweredError:
-    return StoreUnansweredError(f"DynamoDB did not answer: {type(error).__name__}: {error}")
+def _unanswered(error: Exception) -> StoreError:
+    return StoreError(f"DynamoDB did not answer: {type(error).__name__}: {error}")
 
 
 def _attributes(item: Item) -> dict[str, Any]:

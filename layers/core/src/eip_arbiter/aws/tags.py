@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_contract.fields import NAME, shown
+from eip_contract.fields import NAME_PATTERN, format_untrusted
 
 from eip_arbiter import ports
 
@@ -30,23 +30,23 @@ _YES, _NO = ("true", "yes", "1"), ("false", "no", "0")
 _MOST_DIGITS = 6
 
 
-def as_map(tags: Sequence[TagTypeDef]) -> dict[str, str]:
+def tags_to_dict(tags: Sequence[TagTypeDef]) -> dict[str, str]:
     """The tags by their keys."""
     return {tag["Key"]: tag["Value"] for tag in tags}
 
 
-def whole(tags: Mapping[str, str], key: str) -> int:
+def read_integer(tags: Mapping[str, str], key: str) -> int:
     """A tag's whole number; 0 where it is missing or none."""
     text = tags.get(key, "")
     return int(text) if _is_whole(text) else 0
 
 
-def is_true(tags: Mapping[str, str], key: str, *, default: bool = False) -> bool:
+def read_boolean(tags: Mapping[str, str], key: str, *, default: bool = False) -> bool:
     """Whether a tag says yes; `default` where it is missing."""
     return tags[key].lower() in _YES if tags.get(key) else default
 
 
-def wrong_of_instance(tags: Mapping[str, str], interfaces: Collection[str], taken: str) -> str:
+def validate_instance_tags(tags: Mapping[str, str], interfaces: Collection[str], taken: str) -> str:
     """Which tags of an instance do not fit, and what is taken instead; "" for none.
 
     Args:
@@ -67,10 +67,10 @@ def wrong_of_instance(tags: Mapping[str, str], interfaces: Collection[str], take
     )
 
 
-def wrong_of_address(tags: Mapping[str, str]) -> str:
+def validate_address_tags(tags: Mapping[str, str]) -> str:
     """Which tags of an Elastic IP do not fit; "" for none. Nothing can be taken instead."""
     no_number = not _is_whole(tags.get(TAG_PRIVATE_IP_INDEX) or "0")
-    no_name = not NAME.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE)
+    no_name = not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE)
     no_word = tags.get(TAG_SERVE_WITHOUT, "").lower() not in ("", *_YES, *_NO)
     return _told(
         tags,
@@ -82,7 +82,7 @@ def wrong_of_address(tags: Mapping[str, str]) -> str:
     )
 
 
-def wrong_stack(tags: Mapping[str, str], stack: str) -> str:
+def validate_stack_tag(tags: Mapping[str, str], stack: str) -> str:
     """That an address is tagged for another stack than this one, or ""."""
     return _told(tags, {TAG_STACK: tags.get(TAG_STACK, stack) != stack and f"but this is {stack}"})
 
@@ -93,5 +93,7 @@ def _is_whole(text: str) -> bool:
 
 def _told(tags: Mapping[str, str], found: Mapping[str, str | bool]) -> str:
     return "; ".join(
-        f"its tag {key} is {shown(tags[key])}, {what}" for key, what in found.items() if what
+        f"its tag {key} is {format_untrusted(tags[key])}, {what}"
+        for key, what in found.items()
+        if what
     )

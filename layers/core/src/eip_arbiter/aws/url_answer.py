@@ -12,16 +12,18 @@ from eip_contract.report import ReportRejected
 from eip_contract.state_item import to_attribute
 
 from eip_arbiter.aws import state_item as shape
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.snapshot import ClusterState
 
 
-def of_state(snapshot: Snapshot) -> dict[str, Any]:
+def build_state_response(snapshot: ClusterState) -> dict[str, Any]:
     """The state after a report, as Lambda wants an answer of HTTP."""
-    item = {name: to_attribute(value) for name, value in shape.from_snapshot(snapshot).items()}
+    item = {
+        name: to_attribute(value) for name, value in shape.encode_state_for_nodes(snapshot).items()
+    }
     return _answer(200, {"Item": item})
 
 
-def of_refusal(refusal: ReportRejected) -> dict[str, Any]:
+def build_error_response(refusal: ReportRejected) -> dict[str, Any]:
     """Why a report changed nothing, as AWS's own services say it."""
     return _answer(400, {"__type": refusal.reason, "message": str(refusal)})
 

@@ -7,17 +7,17 @@ Nothing below this package reads a clock, a setting, the network or a log. `rule
 
 from __future__ import annotations
 
-from eip_arbiter.decision.answers import answered
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.answers import update_replies
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.outcome import Decision, Keep
 from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.rules import RULES, first_of
-from eip_arbiter.decision.snapshot import Snapshot
+from eip_arbiter.decision.rules import RULES, evaluate_rules
+from eip_arbiter.decision.snapshot import ClusterState
 
 __all__ = ["decide"]
 
 
-def decide(snapshot: Snapshot, resource: str, policy: Policy, now_ms: int) -> Decision:
+def decide(snapshot: ClusterState, resource: str, policy: Policy, now_ms: int) -> Decision:
     """Decides what becomes of one address of a cluster.
 
     Args:
@@ -29,6 +29,6 @@ def decide(snapshot: Snapshot, resource: str, policy: Policy, now_ms: int) -> De
     Returns:
         The decision of the first rule that applies; the last rule always does.
     """
-    case = Case(snapshot, snapshot.addresses[resource], policy, now_ms)
-    decision = first_of(RULES, case)
-    return answered(case, decision) if isinstance(decision, Keep) else decision
+    case = RuleContext(snapshot, snapshot.addresses[resource], policy, now_ms)
+    decision = evaluate_rules(RULES, case)
+    return update_replies(case, decision) if isinstance(decision, Keep) else decision

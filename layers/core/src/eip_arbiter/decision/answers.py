@@ -10,15 +10,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from eip_contract import answer as reasons
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.history import HistoryFacts
 from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.outcome import Keep, Note
-from eip_arbiter.decision.policy import PROMISE_SLACK_MS, REAL_QUORUM
+from eip_arbiter.decision.outcome import Keep, Update
+from eip_arbiter.decision.policy import EXCLUSIVE_QUORUM_MODES, REPORT_SLACK_MS
 from eip_arbiter.decision.snapshot import Node, Phase
 
 RESTART_MS, SILENT_MS = 4_000, 10_000
@@ -36,31 +36,37 @@ TRY_AGAIN_MS, TRY_AGAIN_SERVED_MS = 20_000, 300_000
 hurry, and a Pacemaker that prefers the refused node would stop the service for each try."""
 
 
-def answered(case: Case, keep: Keep) -> Keep | Note:
+def update_replies(case: RuleContext, keep: Keep) -> Keep | Update:
     """The same decision, or a note of it where an answer changes."""
     address, answers = case.address, {}
-    for instance, node in case.snapshot.nodes.items():
-        report, before = node.report, address.answers.get(instance, Answer(""))
+    for instance, node in case.state.nodes.items():
+        report, before = node.report, address.replies.get(instance, Reply(""))
         state = report.resources.get(address.resource) if report else None
         if report is None or state is None or not case.is_fresh(node):
             continue
         asker = _Asker(case, node, report, state, before)
         if reason := asker.reason(is_split_brain=keep.rule == "R072"):
             answers[instance] = asker.told(reason)
-    if answers == address.answers:
+    if answers == address.replies:
         return keep
-    sentence, rival = keep.sentence, replace(address, answers=answers).rival
-    ends = address.rival and not rival and keep.rule == "R999"
+    sentence, rival = keep.message, replace(address, replies=answers).split_brain_claimant
+    ends = address.split_brain_claimant and not rival and keep.rule == "R999"
     if ends:
-        holder, it = case.name(address.holder), f"{address.public_ip} ({address.resource})"
+        holder, it = case.node_name(address.holder), f"{address.ip} ({address.resource})"
         sentence = f"the split-brain is over; {holder} keeps {it}"
-    is_news = ends or (rival and not address.rival)
+    is_news = ends or (rival and not address.split_brain_claimant)
     facts = HistoryFacts(
-        node=case.name(address.holder) if address.holder else "",
-        claimant=case.claimant.name if rival and case.claimant else "",
+        node=case.node_name(address.holder) if address.holder else "",
+        claimant=case.best_claimant.name if rival and case.best_claimant else "",
     )
-    return Note(
-        keep.rule, sentence, case.rested_on, answers, address.order, quiet=not is_news, facts=facts
+    return Update(
+        keep.rule,
+        sentence,
+        case.read_set,
+        answers,
+        address.request,
+        is_quiet=not is_news,
+        facts=facts,
     )
 
 
@@ -68,38 +74,38 @@ def answered(case: Case, keep: Keep) -> Keep | Note:
 class _Asker:
     """One node that reports, what it says of the resource, and what it was told before."""
 
-    case: Case
+    case: RuleContext
     node: Node
     report: LastReport
     state: ResourceState
-    before: Answer
+    before: Reply
 
-    def told(self, reason: str) -> Answer:
+    def told(self, reason: str) -> Reply:
         """The answer for a reason; the same as before unless the reason or the claim is new."""
         if reason == self.before.reason and self._is_same_claim:
             return self.before
-        return Answer(reason, self.report.incarnation, self.report.seq, self.case.now_ms)
+        return Reply(reason, self.report.incarnation, self.report.seq, self.case.now_ms)
 
     @property
     def _is_same_claim(self) -> bool:
-        return self.before.is_for((self.report.incarnation, self.state.claim or 0))
+        return self.before.is_for_claim((self.report.incarnation, self.state.claim or 0))
 
     @property
     def _is_banned(self) -> bool:
-        return self.state.claim is not None and self.state.state not in claims.CLAIMING
+        return self.state.claim is not None and self.state.state not in claims.CLAIMING_STATES
 
     def reason(self, *, is_split_brain: bool) -> str | None:
         """The reason of its answer; None where the grant says it all, or it does not ask."""
         if self.node is self.case.holder:
             found = self._as_holder()
-        elif self.case.order_to(self.node):
+        elif self.case.request_for(self.node):
             found = self._without_place()
-        elif self.node.instance_id not in self.case.snapshot.own:
+        elif self.node.instance_id not in self.case.state.verified_nodes:
             has_waited = self.state.claim is not None and self.state.for_ms >= MEETING_MS
-            found = reasons.STRANGER if has_waited or self._is_banned else None
+            found = reasons.UNVERIFIED if has_waited or self._is_banned else None
         else:
             found = self._barred() or self._against_holder(is_split_brain)
-        return found or (reasons.FREE if self._is_banned else None)
+        return found or (reasons.UNBLOCKED if self._is_banned else None)
 
     def _as_holder(self) -> str | None:
         """EC2 has not moved the address yet: another node is tried, or the service runs without."""
@@ -107,17 +113,17 @@ class _Asker:
         if address.phase is Phase.SETTLED:
             return None
         # A call that got no reply may have moved it before EC2 refused the next one.
-        is_shown = address.public_ip in (self.report.public_ips or ())
+        is_shown = address.ip in (self.report.public_ips or ())
         is_there = is_shown or address.interface_id == self.node.interface_id
         is_denied = address.is_denied and not is_there
-        wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING
+        wants_it = self.state.claim is not None or self.state.state in claims.CLAIMING_STATES
         if is_denied and wants_it and _another_could_serve(case):
-            return reasons.DENIED
+            return reasons.EC2_DENIED
         is_slow = address.throttled or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
         waits = self.state.claim is not None and not self._is_banned
         has_stayed = is_shown and address.interface_id == self.node.interface_id
         may_start = address.serve_without or has_stayed
-        return reasons.EARLY if waits and is_slow and may_start else None
+        return reasons.START_EARLY if waits and is_slow and may_start else None
 
     def _barred(self) -> str | None:
         """What keeps the address from this node, whatever the holder does."""
@@ -125,26 +131,30 @@ class _Asker:
         if self.state.claim is None:
             return None
         if self.node.nofailover:
-            return reasons.TAG
-        if case.is_paused and not case.leads_group(self.node):
+            return reasons.NOFAILOVER
+        if case.is_paused and not case.has_latest_group_grant(self.node):
             return reasons.PAUSED
-        if case.address.foreign and (self._is_banned or self.state.for_ms >= LOOKUP_MS):
-            return reasons.FOREIGN
+        if case.address.is_foreign and (self._is_banned or self.state.for_ms >= LOOKUP_MS):
+            return reasons.IN_USE_ELSEWHERE
         if not self._is_banned:
             return self._without_place()
-        was, lacks = self.before.reason, self.node.lacks(case.address.private_ip_index)
-        stands = was == reasons.DENIED or (was == reasons.PLACE and lacks)
+        was, lacks = self.before.reason, self.node.interface_problem(case.address.private_ip_index)
+        stands = was == reasons.EC2_DENIED or (was == reasons.UNUSABLE_INTERFACE and lacks)
         return was if stands and not self._may_try_again() else None
 
     def _without_place(self) -> str | None:
         waits = self.state.claim is not None and not self._is_banned
-        lacks = self.node.lacks(self.case.address.private_ip_index)
-        return reasons.PLACE if waits and lacks and self.state.for_ms >= LOOKUP_MS else None
+        lacks = self.node.interface_problem(self.case.address.private_ip_index)
+        return (
+            reasons.UNUSABLE_INTERFACE
+            if waits and lacks and self.state.for_ms >= LOOKUP_MS
+            else None
+        )
 
     def _may_try_again(self) -> bool:
         case = self.case
         waited_ms = case.now_ms - self.before.at_ms
-        if not self._holder_serves() or not (case.holder and case.claims(case.holder)):
+        if not self._holder_serves() or not (case.holder and case.is_claiming(case.holder)):
             return waited_ms >= TRY_AGAIN_MS
         # Where EC2 refuses every node, the service would go round for ever.
         return waited_ms >= TRY_AGAIN_SERVED_MS and not case.address.is_denied
@@ -156,50 +166,50 @@ class _Asker:
             return None
         if self.node in case.claimants:
             # A holder that answered the challenge may have died before this start began.
-            is_quorate = self.report.quorum_mode in REAL_QUORUM and self.report.quorate
+            is_quorate = self.report.quorum_mode in EXCLUSIVE_QUORUM_MODES and self.report.quorate
             due_ms = self.report.received_at_ms - self.state.for_ms + QUORUM_MS * is_quorate
             has_answered = self.state.claim is None or holder.report.received_at_ms > due_ms
-            was_refused = before.reason == reasons.SPLIT and self._is_same_claim
+            was_refused = before.reason == reasons.SPLIT_BRAIN and self._is_same_claim
             if was_refused or (is_split_brain and has_answered):
-                return reasons.SPLIT
-            return reasons.ASKED if is_split_brain or before.is_split_brain else None
+                return reasons.SPLIT_BRAIN
+            return reasons.CHALLENGE_OPEN if is_split_brain or before.is_split_brain else None
         is_apart = holder.name in self.report.suspects or holder.name not in self.report.members
-        would_win = case.alone_quorate(self.node) or case.leads_group(self.node)
+        would_win = case.has_sole_quorum(self.node) or case.has_latest_group_grant(self.node)
         if not is_apart or would_win or not self._holder_serves():
             return None
-        if before.is_split_brain and (self._is_banned or case.opened_at_ms):
-            return reasons.SPLIT
-        return reasons.APART if self._is_banned else None
+        if before.is_split_brain and (self._is_banned or case.challenge_opened_at_ms):
+            return reasons.SPLIT_BRAIN
+        return reasons.PARTITIONED if self._is_banned else None
 
     def _holder_serves(self) -> bool:
         """Whether the holder claims the address, or did until a moment ago."""
         case, holder, resource = self.case, self.case.holder, self.case.address.resource
         report = holder.report if holder else None
-        if holder is None or report is None or claims.instance_goes(holder):
+        if holder is None or report is None or claims.shutdown_state(holder):
             return False
         if report.pacemaker_state == "offline":
             return False
         state = report.resources.get(resource)
-        if state and case.holder_gave_up:
+        if state and case.holder_release_reason:
             since_ms, allowed_ms = report.received_at_ms - state.for_ms, RESTART_MS
         else:
-            since_ms = claims.spoke_at_ms(holder, resource)
-            allowed_ms = max(SILENT_MS, report.next_report_within_ms + PROMISE_SLACK_MS)
-        return self.report.said_at_ms - max(since_ms, case.address.changed_at_ms) < allowed_ms
+            since_ms = claims.resource_reported_at_ms(holder, resource)
+            allowed_ms = max(SILENT_MS, report.next_report_within_ms + REPORT_SLACK_MS)
+        return self.report.sent_at_ms - max(since_ms, case.address.changed_at_ms) < allowed_ms
 
 
-def _another_could_serve(case: Case) -> bool:
+def _another_could_serve(case: RuleContext) -> bool:
     """Whether Pacemaker could start it on a node that would get it, as far as EC2 has said."""
     address = case.address
 
     def could(node: Node) -> bool:
         state = node.report.resources.get(address.resource) if node.report else None
-        before = address.answers.get(node.instance_id)
-        if state is None or case.unable(node):
+        before = address.replies.get(node.instance_id)
+        if state is None or case.cannot_take_over_reason(node):
             return False
         # A ban for a refused start is ours, and ends with the holder's claim.
         may_run = state.could_run is not False or state.claim is not None
-        return may_run and not (before and before.reason == reasons.DENIED)
+        return may_run and not (before and before.reason == reasons.EC2_DENIED)
 
-    others = (node for node in case.snapshot.own.values() if node is not case.holder)
+    others = (node for node in case.state.verified_nodes.values() if node is not case.holder)
     return not case.is_paused and any(map(could, others))

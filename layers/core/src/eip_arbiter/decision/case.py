@@ -10,23 +10,23 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from eip_arbiter.decision import claims, wrong_moves
-from eip_arbiter.decision.outcome import ReportSeen, reports_of
+from eip_arbiter.decision.outcome import ReportVersion, get_report_versions
 from eip_arbiter.decision.policy import (
-    BY_HAND,
-    MOST_DOUBLINGS,
-    PROMISE_SLACK_MS,
-    REAL_QUORUM,
+    EXCLUSIVE_QUORUM_MODES,
+    MANUAL_RULE,
+    MAX_DRIFT_DOUBLINGS,
+    REPORT_SLACK_MS,
     Policy,
 )
-from eip_arbiter.decision.snapshot import Address, Node, Order, Phase, Snapshot
-from eip_arbiter.decision.words import ago
+from eip_arbiter.decision.snapshot import Address, ClusterState, FailoverRequest, Node, Phase
+from eip_arbiter.decision.words import format_age
 
 
 @dataclass(frozen=True)
-class Case:
+class RuleContext:
     """The arguments of a decision, with their consequences computed once."""
 
-    snapshot: Snapshot
+    state: ClusterState
     address: Address
     policy: Policy
     now_ms: int
@@ -35,7 +35,7 @@ class Case:
     def holder(self) -> Node | None:
         """The node that the address is granted to, if it is granted and registered."""
         holder = self.address.holder
-        return None if holder is None else self.snapshot.nodes.get(holder)
+        return None if holder is None else self.state.nodes.get(holder)
 
     @cached_property
     def claimants(self) -> tuple[Node, ...]:
@@ -47,10 +47,10 @@ class Case:
         """
         claiming = [
             node
-            for node in self.snapshot.own.values()
+            for node in self.state.verified_nodes.values()
             if node.instance_id != self.address.holder
-            and self.claims(node)
-            and not claims.instance_goes(node)
+            and self.is_claiming(node)
+            and not claims.shutdown_state(node)
             and (self.address.holder is None or self._is_against_the_grant(node))
         ]
         return tuple(sorted(claiming, key=self._rank))
@@ -60,19 +60,23 @@ class Case:
         return (
             report is not None
             and self.address.resource in report.awaiting
-            and report.said_at_ms > self.address.changed_at_ms
+            and report.sent_at_ms > self.address.changed_at_ms
         )
 
     @cached_property
-    def claimant(self) -> Node | None:
+    def best_claimant(self) -> Node | None:
         """The claimant to grant to: the best one that is not passed over."""
-        fit = [node for node in self.claimants if not self.passed_over(node)]
-        return min(fit, key=lambda node: not self.leads_group(node), default=None)
+        fit = [node for node in self.claimants if not self.ineligible_reason(node)]
+        return min(fit, key=lambda node: not self.has_latest_group_grant(node), default=None)
 
     @property
-    def group_leader(self) -> Node | None:
+    def group_claimant(self) -> Node | None:
         """The claimant, if the address's group has begun to move there."""
-        return self.claimant if self.claimant and self.leads_group(self.claimant) else None
+        return (
+            self.best_claimant
+            if self.best_claimant and self.has_latest_group_grant(self.best_claimant)
+            else None
+        )
 
     @cached_property
     def group(self) -> tuple[Address, ...]:
@@ -84,8 +88,8 @@ class Case:
         report = self.holder.report if self.holder else None
         reports = [report]
         if report and report.pacemaker_state == "offline":
-            reports += [node.report for node in self.snapshot.own.values()]
-        addresses = self.snapshot.addresses
+            reports += [node.report for node in self.state.verified_nodes.values()]
+        addresses = self.state.addresses
         for states in (each.resources for each in reports if each):
             own = states.get(self.address.resource)
             if own and own.group:
@@ -93,38 +97,42 @@ class Case:
                 return tuple(addresses[r] for r in members if r in addresses)
         return (self.address,)
 
-    def of(self, address: Address) -> Case:
+    def for_address(self, address: Address) -> RuleContext:
         """The same instant for another address."""
         return replace(self, address=address)
 
     @cached_property
-    def ordered(self) -> Address:
+    def request_address(self) -> Address:
         """Where the group's order is written; this address while there is none."""
-        return next((address for address in self.group if address.order), self.address)
+        return next((address for address in self.group if address.request), self.address)
 
-    def order_to(self, node: Node) -> Order | None:
+    def request_for(self, node: Node) -> FailoverRequest | None:
         """The order that prefers this node, if one stands."""
-        order = self.ordered.order
+        order = self.request_address.request
         return order if order and order.target == node.instance_id else None
 
-    def leads_group(self, node: Node) -> bool:
+    def has_latest_group_grant(self, node: Node) -> bool:
         """Whether the last grant in the address's group went to this node, which still wants it."""
         last = max(self.address, *self.group, key=lambda a: a.granted_at_ms or a.changed_at_ms)
-        return last.holder == node.instance_id and claims.is_claim(node, last.resource)
+        return last.holder == node.instance_id and claims.has_claimed(node, last.resource)
 
-    def passed_over(self, node: Node) -> str | None:
+    def ineligible_reason(self, node: Node) -> str | None:
         """Why the address never goes to this node by itself, or None."""
-        if node.instance_id not in self.snapshot.own:
+        if node.instance_id not in self.state.verified_nodes:
             return "has never met a member of the cluster"
-        if self._is_joining(node) and any(map(self._could_vouch, self.snapshot.own.values())):
+        if self._is_joining(node) and any(
+            map(self._could_vouch, self.state.verified_nodes.values())
+        ):
             return "says that it has met a member, which no member confirms"
-        lacks = node.lacks(self.address.private_ip_index) or claims.outvoted(self.snapshot, node)
-        in_use = claims.in_use(self.snapshot, self.address, self.now_ms)
+        lacks = node.interface_problem(self.address.private_ip_index) or claims.outvoted_reason(
+            self.state, node
+        )
+        in_use = claims.in_use_reason(self.state, self.address, self.now_ms)
         return "is tagged nofailover" if node.nofailover else lacks or in_use
 
-    def would_lose(self, node: Node) -> str | None:
+    def displaced_elastic_ip(self, node: Node) -> str | None:
         """The node's own Elastic IP that EC2 would throw off for the address, or None."""
-        return node.would_lose(self.address.private_ip_index)
+        return node.displaced_elastic_ip(self.address.private_ip_index)
 
     def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, int, str]:
         """The least comes first.
@@ -136,55 +144,59 @@ class Case:
         if report is None:
             raise ValueError("a claimant has reported")
         first_claimed_ms = report.received_at_ms - report.resources[self.address.resource].for_ms
-        sides = not report.quorate, self.would_lose(node) is not None, -len(report.members)
+        sides = (
+            not report.quorate,
+            self.displaced_elastic_ip(node) is not None,
+            -len(report.members),
+        )
         has_it = self.address.holder is None and node.interface_id == self.address.interface_id
         return (*sides, not has_it, -node.priority, first_claimed_ms, node.instance_id)
 
-    def state_on(self, node: Node) -> str:
+    def resource_state(self, node: Node) -> str:
         """The node's word about the resource, `unknown` where it has none."""
-        return claims.state_on(node, self.address.resource)
+        return claims.get_resource_state(node, self.address.resource)
 
     def is_fresh(self, node: Node) -> bool:
         """Whether the node's last report is young enough, by its own promise, to count."""
         return claims.is_fresh(node, self.now_ms)
 
-    def claims(self, node: Node) -> bool:
+    def is_claiming(self, node: Node) -> bool:
         """Whether the node claims the address now."""
-        return self.is_fresh(node) and claims.is_claim(node, self.address.resource)
+        return self.is_fresh(node) and claims.has_claimed(node, self.address.resource)
 
-    def barred(self, node: Node) -> str | None:
+    def unsuitable_reason(self, node: Node) -> str | None:
         """Why the address must not come to this node, or not without harm, or None."""
-        own = self.would_lose(node)
-        return f"would lose its own Elastic IP {own}" if own else self.passed_over(node)
+        own = self.displaced_elastic_ip(node)
+        return f"would lose its own Elastic IP {own}" if own else self.ineligible_reason(node)
 
-    def unable(self, node: Node) -> str | None:
+    def cannot_take_over_reason(self, node: Node) -> str | None:
         """Why this node could not take over by itself, or None."""
-        has_failed = self.state_on(node) == "failed"
+        has_failed = self.resource_state(node) == "failed"
         failed = f"failed to run {self.address.resource}" if has_failed else None
-        return self.out_of_service(node) or self.passed_over(node) or failed
+        return self.unavailable_reason(node) or self.ineligible_reason(node) or failed
 
-    def out_of_service(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
+    def unavailable_reason(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
         """Why nothing could start on this node, or None; `states` are its Pacemaker's good ones."""
         report = node.report
-        if gone := claims.instance_goes(node):
+        if gone := claims.shutdown_state(node):
             return f"is {gone}, says EC2"
         if report is None:
             return "has never reported"
         if not self.is_fresh(node):
-            return f"stopped reporting {ago(self.now_ms - report.said_at_ms)}"
+            return f"stopped reporting {format_age(self.now_ms - report.sent_at_ms)}"
         if report.pacemaker_state not in states:
-            return claims.NOT_ONLINE[report.pacemaker_state]
-        return claims.unhealthy(report.failing) if report.failing else None
+            return claims.NOT_ONLINE_REASONS[report.pacemaker_state]
+        return claims.describe_failing_checks(report.failing) if report.failing else None
 
     @cached_property
-    def holder_gave_up(self) -> str | None:
+    def holder_release_reason(self) -> str | None:
         """Why the holder's own last word lets the address go, or None."""
-        return claims.gave_up(self.holder, self.address.resource) if self.holder else None
+        return claims.release_reason(self.holder, self.address.resource) if self.holder else None
 
-    def alone_quorate(self, claimant: Node) -> bool:
+    def has_sole_quorum(self, claimant: Node) -> bool:
         """Whether the claimant has a real quorum without the holder, and the holder none."""
         mine, theirs = claimant.report, self.holder.report if self.holder else None
-        if mine is None or theirs is None or mine.quorum_mode not in REAL_QUORUM:
+        if mine is None or theirs is None or mine.quorum_mode not in EXCLUSIVE_QUORUM_MODES:
             return False
         # After a heal the holder's last word may still be from before it.
         apart = theirs.node_name not in mine.members
@@ -193,11 +205,11 @@ class Case:
         return apart and mine.quorate and not theirs.quorate and not joins
 
     @cached_property
-    def opened_at_ms(self) -> int | None:
+    def challenge_opened_at_ms(self) -> int | None:
         """When the challenge of the holder was opened, None while nobody challenges it."""
         openings = [
             opened
-            for node in self.snapshot.own.values()
+            for node in self.state.verified_nodes.values()
             if node.instance_id != self.address.holder and (opened := self._opening(node))
         ]
         return max(min(openings), self.address.changed_at_ms) if openings else None
@@ -209,43 +221,45 @@ class Case:
         an alarm that began about something else must not shorten the holder's time to answer.
         """
         report = node.report
-        if report is None or node.alarm_since_ms is None or not self.is_fresh(node):
+        if report is None or node.challenge_since_ms is None or not self.is_fresh(node):
             return None
         durations = []
         if self.holder and self.holder.name in report.suspects:
             durations.append(report.suspects[self.holder.name])
-        if self.address.resource in report.awaiting and self.claims(node):
+        if self.address.resource in report.awaiting and self.is_claiming(node):
             durations.append(report.resources[self.address.resource].for_ms)
         if not durations:
             return None
-        return max(node.alarm_since_ms, report.received_at_ms - max(durations))
+        return max(node.challenge_since_ms, report.received_at_ms - max(durations))
 
     @cached_property
-    def holder_owes_since_ms(self) -> int:
+    def silence_since_ms(self) -> int:
         """Since when the holder owes an answer: its last claim, the challenge or its grant.
 
         A report that is no claim is no answer: a holder that says nothing of the resource, or
         cannot read its Pacemaker, is as silent as one that says nothing at all.
         """
         holder = self.holder
-        answered_at_ms = claims.spoke_at_ms(holder, self.address.resource) if holder else 0
-        return max(answered_at_ms, self.opened_at_ms or 0, self.address.changed_at_ms)
+        answered_at_ms = (
+            claims.resource_reported_at_ms(holder, self.address.resource) if holder else 0
+        )
+        return max(answered_at_ms, self.challenge_opened_at_ms or 0, self.address.changed_at_ms)
 
-    def holder_silent_ms(self, claimant: Node) -> int:
+    def holder_silence_ms(self, claimant: Node) -> int:
         """How long the holder had owed an answer when this claim was said.
 
         Not until now: a claim that EventBridge kept back speaks of the time when it was said, and
         nothing newer of its node may have come through to take it back.
         """
-        said_at_ms = claimant.report.said_at_ms if claimant.report else 0
-        can_speak_from_ms = claims.can_speak_from_ms(
-            self.snapshot, self.address, claimant, self.policy.move_ms
+        said_at_ms = claimant.report.sent_at_ms if claimant.report else 0
+        can_speak_from_ms = claims.reconnect_deadline_ms(
+            self.state, self.address, claimant, self.policy.move_timeout_ms
         )
-        return said_at_ms - max(self.holder_owes_since_ms, can_speak_from_ms)
+        return said_at_ms - max(self.silence_since_ms, can_speak_from_ms)
 
-    def holder_is_silent(self, claimant: Node) -> bool:
+    def is_holder_silent(self, claimant: Node) -> bool:
         """Whether the holder has owed an answer for too long for this claim."""
-        return self.holder_silent_ms(claimant) >= self.allowed_silence_ms(claimant)
+        return self.holder_silence_ms(claimant) >= self.allowed_silence_ms(claimant)
 
     def allowed_silence_ms(self, claimant: Node) -> int:
         """How long the holder may be silent before this claimant's claim prevails.
@@ -256,26 +270,33 @@ class Case:
         counts. Where quorum is real, a claimant without it is the side that must lose: its holder
         gets twice the time, in case only reports were lost.
         """
-        answer_ms, report = self.policy.answer_ms, self.holder.report if self.holder else None
+        answer_ms, report = (
+            self.policy.challenge_timeout_ms,
+            self.holder.report if self.holder else None,
+        )
         promised_ms = report.next_report_within_ms if report else 0
-        patience_ms = wrong_moves.patience_ms(self.snapshot, promised_ms, self.now_ms)
-        if self._both_see_the_cut(claimant) and self.opened_at_ms is not None:
-            return max(patience_ms, answer_ms * (2 if self.lacks_real_quorum(claimant) else 1))
-        return max(patience_ms, answer_ms, promised_ms + PROMISE_SLACK_MS)
+        patience_ms = wrong_moves.false_positive_grace_ms(self.state, promised_ms, self.now_ms)
+        if self._both_see_the_cut(claimant) and self.challenge_opened_at_ms is not None:
+            return max(patience_ms, answer_ms * (2 if self.is_in_minority(claimant) else 1))
+        return max(patience_ms, answer_ms, promised_ms + REPORT_SLACK_MS)
 
     @staticmethod
-    def lacks_real_quorum(node: Node) -> bool:
+    def is_in_minority(node: Node) -> bool:
         """Whether the node has no quorum, in a cluster where only one side can."""
         report = node.report
-        return report is not None and report.quorum_mode in REAL_QUORUM and not report.quorate
+        return (
+            report is not None
+            and report.quorum_mode in EXCLUSIVE_QUORUM_MODES
+            and not report.quorate
+        )
 
     def _is_joining(self, node: Node) -> bool:
-        return node.instance_id in self.snapshot.membership.joining
+        return node.instance_id in self.state.membership.joining
 
     def _could_vouch(self, node: Node) -> bool:
         """Whether this is a standby that would have met a real newcomer, or serves instead."""
         is_standby = node is not self.holder and not self._is_joining(node)
-        return is_standby and not self.out_of_service(node) and not self.lacks_real_quorum(node)
+        return is_standby and not self.unavailable_reason(node) and not self.is_in_minority(node)
 
     def _both_see_the_cut(self, claimant: Node) -> bool:
         mine, theirs = claimant.report, self.holder.report if self.holder else None
@@ -285,27 +306,29 @@ class Case:
         return lost_sight and mine.node_name in theirs.members
 
     @cached_property
-    def holder_answers(self) -> bool:
+    def has_holder_responded(self) -> bool:
         """Whether the holder claimed after the challenge was opened, and freshly."""
-        report = self.holder.report if self.holder and self.claims(self.holder) else None
-        return report is not None and report.received_at_ms > (self.opened_at_ms or 0)
+        report = self.holder.report if self.holder and self.is_claiming(self.holder) else None
+        return report is not None and report.received_at_ms > (self.challenge_opened_at_ms or 0)
 
     @cached_property
-    def drift_pause_ms(self) -> int:
+    def drift_grace_ms(self) -> int:
         """How long a grant is settled before drift is put right.
 
         Twice as long for each time in a row that EC2 had it there: a holder that denies its
         address costs less and less. One that was elsewhere indeed is put right at once again.
         """
-        return self.policy.drift_ms << min(self.address.denials, MOST_DOUBLINGS)
+        return self.policy.drift_grace_ms << min(
+            self.address.false_drift_count, MAX_DRIFT_DOUBLINGS
+        )
 
     @property
     def is_paused(self) -> bool:
         """Whether only orders move the address."""
-        return self.now_ms < self.snapshot.paused_until_ms
+        return self.now_ms < self.state.paused_until_ms
 
     @property
-    def is_moving_in_time(self) -> bool:
+    def is_moving_before_deadline(self) -> bool:
         """Whether a move is under way whose call may still be made or land."""
         return self.is_moving and self.now_ms < self.address.deadline_ms
 
@@ -321,16 +344,18 @@ class Case:
         That is the node where EC2 last had it, and any node whose instance metadata shows it. While
         another resource agent also moves the address, it can be on any node.
         """
-        address, interfaces = self.address, self.address.places_beside(())
-        is_anywhere = self.holder is not None and claims.is_followed(self.holder, address.resource)
+        address, interfaces = self.address, self.address.targets_excluding(())
+        is_anywhere = self.holder is not None and claims.is_moved_externally(
+            self.holder, address.resource
+        )
         return tuple(
             node
-            for node in self.snapshot.own.values()
+            for node in self.state.verified_nodes.values()
             if node is not self.holder
             and (
                 is_anywhere
                 or node.interface_id in interfaces
-                or (node.report and address.public_ip in (node.report.public_ips or ()))
+                or (node.report and address.ip in (node.report.public_ips or ()))
             )
         )
 
@@ -342,13 +367,13 @@ class Case:
         """
         if not self.is_moving or self.holder is None:
             return False
-        state = self.state_on(self.holder)
-        if state in claims.NOT_RUNNING or claims.instance_goes(self.holder):
+        state = self.resource_state(self.holder)
+        if state in claims.NOT_RUNNING_STATES or claims.shutdown_state(self.holder):
             return True
-        return state not in claims.CLAIMING and self.address.target_stopped
+        return state not in claims.CLAIMING_STATES and self.address.target_stopped
 
     @cached_property
-    def move_waits_for(self) -> Node | None:
+    def move_blocked_by(self) -> Node | None:
         """Return the node that an unfinished move must not take the address from, if any.
 
         A grant can outlive its reason: while EC2 fails, Pacemaker may move the service back. So the
@@ -359,18 +384,18 @@ class Case:
         The move does not wait for every stopped target, because the target may start the service
         and be unable to report that. A manual move never waits, because it does not follow reports.
         """
-        if self.holder is None or not self.is_target_stopped or self.address.rule == BY_HAND:
+        if self.holder is None or not self.is_target_stopped or self.address.rule == MANUAL_RULE:
             return None
-        since_ms = self.holder.report.said_at_ms if self.holder.report else 0
+        since_ms = self.holder.report.sent_at_ms if self.holder.report else 0
 
         def has_reported_stopped(node: Node, after_ms: int) -> bool:
-            is_recent = node.report is not None and node.report.said_at_ms >= after_ms
-            return is_recent and self.state_on(node) in claims.NOT_RUNNING
+            is_recent = node.report is not None and node.report.sent_at_ms >= after_ms
+            return is_recent and self.resource_state(node) in claims.NOT_RUNNING_STATES
 
         may_serve = [
             node
             for node in self.possible_locations
-            if not has_reported_stopped(node, since_ms) and not claims.instance_goes(node)
+            if not has_reported_stopped(node, since_ms) and not claims.shutdown_state(node)
         ]
         # A node that keeps reporting "stopped" blocks the move only until its next report.
         return min(
@@ -381,16 +406,16 @@ class Case:
     def location(self) -> Node | None:
         """Return the node to show as having the address: the holder, unless its move is waiting."""
         report = self.holder.report if self.holder else None
-        has_arrived = report is not None and self.address.public_ip in (report.public_ips or ())
-        return self.holder if has_arrived else self.move_waits_for or self.holder
+        has_arrived = report is not None and self.address.ip in (report.public_ips or ())
+        return self.holder if has_arrived else self.move_blocked_by or self.holder
 
     @property
-    def rested_on(self) -> tuple[ReportSeen, ...]:
+    def read_set(self) -> tuple[ReportVersion, ...]:
         """The reports that must still be the newest when the decision is committed."""
         nodes = filter(None, (self.holder, *self.claimants))
-        return reports_of(self.snapshot, [node.instance_id for node in nodes])
+        return get_report_versions(self.state, [node.instance_id for node in nodes])
 
-    def name(self, instance_id: str | None) -> str:
+    def node_name(self, instance_id: str | None) -> str:
         """The Pacemaker name of an instance, for sentences."""
-        node = self.snapshot.nodes.get(instance_id) if instance_id else None
+        node = self.state.nodes.get(instance_id) if instance_id else None
         return node.name if node else (instance_id or "nobody")

@@ -7,17 +7,17 @@ so a holder that says it counts as silent from then on.
 
 from __future__ import annotations
 
-from eip_arbiter.decision.policy import FRESH_FACTOR, FRESH_SLACK_MS, LATE_MS
+from eip_arbiter.decision.policy import FRESH_FACTOR, FRESH_SLACK_MS, MAX_REPORT_DELAY_MS
 from eip_arbiter.decision.route_targets import describe_location
-from eip_arbiter.decision.snapshot import GOING_INSTANCE, Address, Node, Phase, Snapshot
-from eip_arbiter.decision.words import quoted
+from eip_arbiter.decision.snapshot import SHUTDOWN_STATES, Address, ClusterState, Node, Phase
+from eip_arbiter.decision.words import quote_untrusted
 
-CLAIMING = ("started", "starting")
-NOT_RUNNING = ("stopped", "failed")
+CLAIMING_STATES = ("started", "starting")
+NOT_RUNNING_STATES = ("stopped", "failed")
 RUNNING_PACEMAKER = ("online", "standby", "maintenance", "pending")
 """`pending` is a node that joins: after a heal the holder's Pacemaker says so for seconds while its
 resource runs on, so it is no sign that the holder gave up."""
-NOT_ONLINE = {
+NOT_ONLINE_REASONS = {
     "standby": "is in standby",
     "maintenance": "is in maintenance",
     "pending": "is still joining the cluster",
@@ -26,17 +26,17 @@ NOT_ONLINE = {
 }
 """Pacemaker's other states, after a node's name."""
 STAMP_MS = 1_000
-MAPPING_MS = 20_000
+ASSOCIATION_DELAY_MS = 20_000
 """For so long, at the longest that was ever told, no packets may flow by an address that came."""
 LONG_WAIT_MS = 12_000
 """After so long a start whose time-out is 20 s still outlasts a grant and its call."""
-FIRST_WORD_MS = 12_000
+FIRST_REPORT_WAIT_MS = 12_000
 """A calm node reports each 10 s."""
 UNREAD_START_MS = 5_000
 """For so long a start is Pacemaker's own word although its view cannot be read."""
 
 
-def state_on(node: Node, resource: str) -> str:
+def get_resource_state(node: Node, resource: str) -> str:
     """The node's word about the resource, `unknown` where it has none."""
     found = node.report and node.report.resources.get(resource)
     return found.state if found else "unknown"
@@ -45,13 +45,13 @@ def state_on(node: Node, resource: str) -> str:
 def is_fresh(node: Node, now_ms: int) -> bool:
     """Whether the node's last report is young enough, by its own promise, to count."""
     report = node.report
-    if report is None or report.late_ms > LATE_MS:
+    if report is None or report.delay_ms > MAX_REPORT_DELAY_MS:
         return False
     allowed_ms = FRESH_FACTOR * report.next_report_within_ms + FRESH_SLACK_MS
     return now_ms - report.received_at_ms <= allowed_ms
 
 
-def is_claim(node: Node, resource: str) -> bool:
+def has_claimed(node: Node, resource: str) -> bool:
     """Whether the node's last report, however old, was a claim.
 
     The resource agent's start is run by Pacemaker, so it stands for a view that cannot be read, for
@@ -59,23 +59,25 @@ def is_claim(node: Node, resource: str) -> bool:
     """
     report = node.report
     state = report.resources.get(resource) if report else None
-    if report is None or state is None or report.failing or state.state not in CLAIMING:
+    if report is None or state is None or report.failing or state.state not in CLAIMING_STATES:
         return False
     if report.pacemaker_state == "unknown":
         return state.state == "starting" and state.for_ms <= UNREAD_START_MS
     return report.pacemaker_state in RUNNING_PACEMAKER
 
 
-def gave_up(node: Node, resource: str) -> str | None:
+def release_reason(node: Node, resource: str) -> str | None:
     """Why the node's own last word lets the address go, or None."""
     report = node.report
     if report is None:
         return None
     if report.failing:
-        return unhealthy(report.failing)
+        return describe_failing_checks(report.failing)
     if report.pacemaker_state == "offline":
-        return NOT_ONLINE["offline"]
-    return {"stopped": "does not run it", "failed": "failed it"}.get(state_on(node, resource))
+        return NOT_ONLINE_REASONS["offline"]
+    return {"stopped": "does not run it", "failed": "failed it"}.get(
+        get_resource_state(node, resource)
+    )
 
 
 def has_left(node: Node | None) -> bool:
@@ -83,17 +85,17 @@ def has_left(node: Node | None) -> bool:
     return bool(node and node.report and node.report.left)
 
 
-def is_followed(node: Node, resource: str) -> bool:
+def is_moved_externally(node: Node, resource: str) -> bool:
     """Whether another resource agent moves the address: what looks like drift is its failover."""
     return has_left(node) or bool(node.report and resource in node.report.followed)
 
 
-def unhealthy(failing: tuple[str, ...]) -> str:
+def describe_failing_checks(failing: tuple[str, ...]) -> str:
     """What a node's health checks say, after its name."""
-    return f"is unhealthy: its agent reports {quoted(*failing)}"
+    return f"is unhealthy: its agent reports {quote_untrusted(*failing)}"
 
 
-def spoke_at_ms(node: Node, resource: str) -> int:
+def resource_reported_at_ms(node: Node, resource: str) -> int:
     """When the node last said something of the resource; 0 where its last report cannot tell.
 
     That is a claim, or a word that lets the address go. A node measures itself for how long its
@@ -103,9 +105,11 @@ def spoke_at_ms(node: Node, resource: str) -> int:
     report = node.report
     if report is None:
         return 0
-    if is_claim(node, resource) or gave_up(node, resource):
+    if has_claimed(node, resource) or release_reason(node, resource):
         # One that EventBridge kept back is no answer to what was asked meanwhile.
-        return report.received_at_ms if report.late_ms <= LATE_MS else report.said_at_ms
+        return (
+            report.received_at_ms if report.delay_ms <= MAX_REPORT_DELAY_MS else report.sent_at_ms
+        )
     state = report.resources.get(resource)
     if state is None:
         return min(report.received_at_ms, 1_000 * (report.incarnation + 1))
@@ -116,7 +120,9 @@ def spoke_at_ms(node: Node, resource: str) -> int:
     return 0
 
 
-def can_speak_from_ms(snapshot: Snapshot, address: Address, claimant: Node, move_ms: int) -> int:
+def reconnect_deadline_ms(
+    snapshot: ClusterState, address: Address, claimant: Node, move_ms: int
+) -> int:
     """When a holder can speak again whose way to AWS a move may have cut; 0 for another.
 
     The move of any address to it may have. The holder claimed this one until then, and has said
@@ -124,17 +130,17 @@ def can_speak_from_ms(snapshot: Snapshot, address: Address, claimant: Node, move
     that would soon give up.
     """
     resource, holder = address.resource, snapshot.nodes.get(address.holder or "")
-    if holder is None or not is_claim(holder, resource) or _has_long_waited(claimant, resource):
+    if holder is None or not has_claimed(holder, resource) or _has_long_waited(claimant, resource):
         return 0
     came_at_ms = (
         each.changed_at_ms
         for each in snapshot.addresses.values()
         if each.holder == address.holder
         and each.phase is Phase.SETTLED
-        and spoke_at_ms(holder, resource) >= each.changed_at_ms - move_ms
+        and resource_reported_at_ms(holder, resource) >= each.changed_at_ms - move_ms
         and not _heard_since(holder, each.resource, each.changed_at_ms)
     )
-    return max((at_ms + MAPPING_MS for at_ms in came_at_ms), default=0)
+    return max((at_ms + ASSOCIATION_DELAY_MS for at_ms in came_at_ms), default=0)
 
 
 def _has_long_waited(node: Node, resource: str) -> bool:
@@ -154,30 +160,30 @@ def _heard_since(node: Node, resource: str, granted_at_ms: int) -> bool:
     state = report.resources.get(resource)
     started = state is not None and state.state == "started"
     started_at_ms = report.received_at_ms - state.for_ms if state and started else 0
-    return max(report.said_at_ms - STAMP_MS, started_at_ms) > granted_at_ms
+    return max(report.sent_at_ms - STAMP_MS, started_at_ms) > granted_at_ms
 
 
-def in_use(snapshot: Snapshot, address: Address, now_ms: int) -> str | None:
+def in_use_reason(snapshot: ClusterState, address: Address, now_ms: int) -> str | None:
     """Why no claim takes an address that nobody ever held from where it was found, or None."""
-    waits = address.found_at_ms and now_ms < address.found_at_ms + FIRST_WORD_MS
+    waits = address.discovered_at_ms and now_ms < address.discovered_at_ms + FIRST_REPORT_WAIT_MS
     heard = (node for node in snapshot.nodes.values() if node.report)
-    if (waits or address.foreign) and address.places_beside(heard):
-        why = "is outside this cluster" if address.foreign else "has yet to report"
+    if (waits or address.is_foreign) and address.targets_excluding(heard):
+        why = "is outside this cluster" if address.is_foreign else "has yet to report"
         location = describe_location(address.interface_id or "")
-        return f"may not take {address.public_ip} from {location}, which {why}"
+        return f"may not take {address.ip} from {location}, which {why}"
     return None
 
 
-def outvoted(snapshot: Snapshot, node: Node) -> str | None:
+def outvoted_reason(snapshot: ClusterState, node: Node) -> str | None:
     """That another node has the third vote, and so is the only one to get an address; or None."""
-    voter = snapshot.nodes.get(snapshot.voter, node)
+    voter = snapshot.nodes.get(snapshot.vote_holder, node)
     return None if voter is node else f"is cut off from {voter.name}, which has the third vote"
 
 
-def lost_by(snapshot: Snapshot, node: Node, now_ms: int) -> Node | None:
+def find_suspecting_peer(snapshot: ClusterState, node: Node, now_ms: int) -> Node | None:
     """Who lost sight of this node, which has said nothing since; None for nobody."""
     heard_at_ms = node.report.received_at_ms if node.report else 0
-    for other in snapshot.own.values():
+    for other in snapshot.verified_nodes.values():
         theirs = other.report
         if other is node or theirs is None or not is_fresh(other, now_ms):
             continue
@@ -187,17 +193,18 @@ def lost_by(snapshot: Snapshot, node: Node, now_ms: int) -> Node | None:
     return None
 
 
-def instance_goes(node: Node | None) -> str | None:
+def shutdown_state(node: Node | None) -> str | None:
     """EC2's word that the node's instance goes away, or None.
 
     Void once the agent started anew on that instance, or spoke long after: the word may have come
     so late that it was kept as one about the instance's new life.
     """
-    evidence = node.ec2 if node else None
-    if node is None or evidence is None or evidence.state not in GOING_INSTANCE:
+    evidence = node.ec2_event if node else None
+    if node is None or evidence is None or evidence.state not in SHUTDOWN_STATES:
         return None
     report = node.report
     came_back = report is not None and (
-        report.incarnation != evidence.incarnation or report.said_at_ms - evidence.at_ms > LATE_MS
+        report.incarnation != evidence.incarnation
+        or report.sent_at_ms - evidence.at_ms > MAX_REPORT_DELAY_MS
     )
     return None if came_back else evidence.state

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from eip_contract.report import NodeReport, OrderProgress, ResourceState
+from eip_contract.report import NodeReport, RequestProgress, ResourceState
 from eip_contract.vote import Ballot
 
 
@@ -31,19 +31,19 @@ class LastReport:
     awaiting: tuple[str, ...] = ()
     failing: tuple[str, ...] = ()
     public_ips: tuple[str, ...] | None = None
-    order: OrderProgress | None = None
-    late_ms: int = 0
+    request: RequestProgress | None = None
+    delay_ms: int = 0
     left: bool = False
     followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
 
     @property
-    def said_at_ms(self) -> int:
+    def sent_at_ms(self) -> int:
         """When EventBridge took it from the node, at the latest."""
-        return self.received_at_ms - self.late_ms
+        return self.received_at_ms - self.delay_ms
 
     @classmethod
-    def of(cls, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> LastReport:
+    def from_report(cls, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> LastReport:
         """Keeps what decisions need; clocks and places of the node stay behind."""
         return cls(
             received_at_ms=received_at_ms,
@@ -60,8 +60,8 @@ class LastReport:
             awaiting=report.awaiting,
             failing=report.failing,
             public_ips=report.public_ips,
-            order=report.order,
-            late_ms=late_ms,
+            request=report.request,
+            delay_ms=late_ms,
             left=report.left,
             followed=report.followed,
             ballot=report.ballot,

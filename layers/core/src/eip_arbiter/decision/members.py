@@ -14,12 +14,12 @@ from eip_contract.report import NodeReport
 
 from eip_arbiter.decision import claims
 from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import Node, Phase, Snapshot
+from eip_arbiter.decision.snapshot import ClusterState, Node, Phase
 
 
-def after(snapshot: Snapshot, report: NodeReport) -> Membership:
+def update_membership(snapshot: ClusterState, report: NodeReport) -> Membership:
     """The membership after a report that the snapshot has taken in."""
-    known, node = without(snapshot), report.instance_id
+    known, node = remove_terminated(snapshot), report.instance_id
     living = snapshot.nodes.keys() - _terminated(snapshot)
     if node not in living:
         return known
@@ -37,12 +37,12 @@ def after(snapshot: Snapshot, report: NodeReport) -> Membership:
         return _admitted(Membership(), holders | peers)
     # A node that has just joined sees the others before it learns which instances they are.
     is_sure = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
-    if is_sure and report.corosync_cluster and node not in (*holders, *known.strangers):
-        known = replace(known, strangers={**known.strangers, node: report.corosync_cluster})
+    if is_sure and report.corosync_cluster and node not in (*holders, *known.unverified):
+        known = replace(known, unverified={**known.unverified, node: report.corosync_cluster})
     return known
 
 
-def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
+def remove_terminated(snapshot: ClusterState, gone: Collection[str] = ()) -> Membership:
     """The membership without terminated instances; `gone` are those that sent no event."""
     known, ended = snapshot.membership, _terminated(snapshot).union(gone)
     members = tuple(i for i in known.members if i not in ended)
@@ -50,10 +50,10 @@ def without(snapshot: Snapshot, gone: Collection[str] = ()) -> Membership:
         return Membership()
     living = snapshot.nodes.keys() - ended
     joining = tuple(i for i in known.joining if i in living)
-    return Membership(members, joining, {i: c for i, c in known.strangers.items() if i in living})
+    return Membership(members, joining, {i: c for i, c in known.unverified.items() if i in living})
 
 
-def needs_no_tag(snapshot: Snapshot, node: Node, tagged_for: str, now_ms: int) -> bool:
+def is_kept_without_tag(snapshot: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
     """Whether it stays without its tag: whoever changes tags must not end the failover.
 
     A member with the tag of another cluster stays for as long as it reports to this one.
@@ -64,7 +64,7 @@ def needs_no_tag(snapshot: Snapshot, node: Node, tagged_for: str, now_ms: int) -
     return is_member or any(a.holder == node.instance_id for a in snapshot.addresses.values())
 
 
-def _founded(snapshot: Snapshot, report: NodeReport) -> Membership:
+def _founded(snapshot: ClusterState, report: NodeReport) -> Membership:
     """Waits neither for a grant nor for the peers' reports: a copy's claim would be quicker."""
     node = snapshot.nodes[report.instance_id]
     places = {address.holder or address.interface_id for address in snapshot.addresses.values()}
@@ -78,18 +78,20 @@ def _admitted(
 ) -> Membership:
     inside = {*known.members, *members}
     waiting = {*known.joining, *joining} - inside
-    strangers = {i: c for i, c in known.strangers.items() if i not in inside | waiting}
+    strangers = {i: c for i, c in known.unverified.items() if i not in inside | waiting}
     return Membership(tuple(sorted(inside)), tuple(sorted(waiting)), strangers)
 
 
-def _serves(snapshot: Snapshot, instance_id: str) -> bool:
+def _serves(snapshot: ClusterState, instance_id: str) -> bool:
     return any(
         (address.holder, address.phase) == (instance_id, Phase.SETTLED)
-        and claims.state_on(snapshot.nodes[instance_id], resource) == "started"
+        and claims.get_resource_state(snapshot.nodes[instance_id], resource) == "started"
         for resource, address in snapshot.addresses.items()
-    ) and not any(address.order for address in snapshot.addresses.values())
+    ) and not any(address.request for address in snapshot.addresses.values())
 
 
-def _terminated(snapshot: Snapshot) -> set[str]:
+def _terminated(snapshot: ClusterState) -> set[str]:
     nodes = snapshot.nodes.items()
-    return {i for i, node in nodes if claims.instance_goes(node) in ("shutting-down", "terminated")}
+    return {
+        i for i, node in nodes if claims.shutdown_state(node) in ("shutting-down", "terminated")
+    }

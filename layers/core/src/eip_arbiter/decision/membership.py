@@ -17,4 +17,4 @@ class Membership:
 
     members: tuple[str, ...] = ()
     joining: tuple[str, ...] = ()
-    strangers: Mapping[str, str] = field(default_factory=dict)
+    unverified: Mapping[str, str] = field(default_factory=dict)

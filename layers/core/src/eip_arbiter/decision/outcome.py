@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 
 from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
-from eip_arbiter.decision.snapshot import Order, Snapshot, Taken
+from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Takeover
 
 
 @dataclass(frozen=True, slots=True)
-class ReportSeen:
+class ReportVersion:
     """A report that a decision rested on: if a newer one is there, the decision must not stand."""
 
     instance_id: str
@@ -20,11 +20,13 @@ class ReportSeen:
     seq: int
 
 
-def reports_of(snapshot: Snapshot, instance_ids: Collection[str]) -> tuple[ReportSeen, ...]:
+def get_report_versions(
+    snapshot: ClusterState, instance_ids: Collection[str]
+) -> tuple[ReportVersion, ...]:
     """The newest reports of these nodes, of those that have one."""
     nodes = [snapshot.nodes[i] for i in instance_ids if i in snapshot.nodes]
     return tuple(
-        ReportSeen(node.instance_id, node.report.incarnation, node.report.seq)
+        ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
         for node in nodes
         if node.report
     )
@@ -35,23 +37,23 @@ class Keep:
     """Nothing changes; `calm` where nothing is going on either, so that nobody need be told."""
 
     rule: str
-    sentence: str
-    calm: bool = False
+    message: str
+    is_routine: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
+class Update:
     """The address stays; an answer or an order changes. One that is `quiet` makes no history.
 
     `starts_waiting` records that an unfinished move waits because its target has stopped.
     """
 
     rule: str
-    sentence: str
-    rested_on: tuple[ReportSeen, ...]
-    answers: Mapping[str, Answer]
-    order: Order | None
-    quiet: bool = False
+    message: str
+    read_set: tuple[ReportVersion, ...]
+    replies: Mapping[str, Reply]
+    request: FailoverRequest | None
+    is_quiet: bool = False
     facts: HistoryFacts = NO_FACTS
     starts_waiting: bool = False
 
@@ -61,10 +63,10 @@ class Grant:
     """The address goes, or goes again, to `holder` under a new term."""
 
     rule: str
-    sentence: str
-    rested_on: tuple[ReportSeen, ...]
+    message: str
+    read_set: tuple[ReportVersion, ...]
     holder: str
-    taken: Mapping[str, Taken] | None = None
+    takeovers: Mapping[str, Takeover] | None = None
     facts: HistoryFacts = NO_FACTS
 
 
@@ -73,13 +75,13 @@ class Resume:
     """A move that nobody finished is carried on under its own term, by whoever commits this."""
 
     rule: str
-    sentence: str
-    rested_on: tuple[ReportSeen, ...] = ()
+    message: str
+    read_set: tuple[ReportVersion, ...] = ()
     target_stopped: bool = False
 
 
-Decision = Keep | Note | Grant | Resume
+Decision = Keep | Update | Grant | Resume
 """A decision about one address."""
 
-Change = Note | Grant | Resume
+Change = Update | Grant | Resume
 """A decision that has to be committed before anything is done."""

@@ -8,16 +8,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 DRIFT_RULE = "R080"
-BY_HAND = "move"
+MANUAL_RULE = "move"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
-REAL_QUORUM = ("majority", "device")
+EXCLUSIVE_QUORUM_MODES = ("majority", "device")
 """Where quorum means that no other side has it; in `two_node` both halves have it."""
-MOST_DOUBLINGS = 4
+MAX_DRIFT_DOUBLINGS = 4
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 FRESH_FACTOR = 2
 FRESH_SLACK_MS = 2_000
-PROMISE_SLACK_MS = 1_000
-LATE_MS = 30_000
+REPORT_SLACK_MS = 1_000
+MAX_REPORT_DELAY_MS = 30_000
 """What EventBridge delivers later than this is no evidence any more. Shorter than the time in which
 an instance stops and starts again: who speaks so long after EC2's word is not going."""
 
@@ -32,10 +32,10 @@ class Policy:
     `alert_report_ms`: the reports' cadence in an alarm.
     """
 
-    answer_ms: int = 3_000
-    move_ms: int = 10_000
-    retry_ms: int = 2_000
-    drift_ms: int = 15_000
-    alert_report_ms: int = 1_000
+    challenge_timeout_ms: int = 3_000
+    move_timeout_ms: int = 10_000
+    retry_delay_ms: int = 2_000
+    drift_grace_ms: int = 15_000
+    fast_report_ms: int = 1_000
     function_timeout_ms: int = 9_000
     ec2_call_ms: int = 8_000

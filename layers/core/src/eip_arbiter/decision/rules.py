@@ -44,86 +44,88 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from eip_arbiter.decision import claims, orders, wrong_moves
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.history import HistoryFacts, RequestOutcome
-from eip_arbiter.decision.outcome import Decision, Grant, Keep, Note, Resume, reports_of
+from eip_arbiter.decision.outcome import Decision, Grant, Keep, Resume, Update, get_report_versions
 from eip_arbiter.decision.snapshot import Node, Phase
 
-Rule = Callable[[Case], Decision | None]
+Rule = Callable[[RuleContext], Decision | None]
 
 
-def r010_paused(case: Case) -> Decision | None:
+def r010_paused(case: RuleContext) -> Decision | None:
     """The cluster is paused: only an order goes on, or a move or a group that is on its way."""
-    until_ms = case.snapshot.paused_until_ms
-    if case.now_ms >= until_ms or _goes_on(case) or r020_order(case):
+    until_ms = case.state.paused_until_ms
+    if case.now_ms >= until_ms or _goes_on(case) or r020_failover_request(case):
         return None
-    if case.group_leader:
+    if case.group_claimant:
         return r073_group(case)
-    would = first_of(AUTOMATIC, case)
+    would = evaluate_rules(AUTOMATIC_RULES, case)
     left_s = (until_ms - case.now_ms) // 1000
-    calm = isinstance(would, Keep) and would.calm
-    return Keep(
-        "R010", f"paused for {left_s} s more; else, by {would.rule}: {would.sentence}", calm
-    )
+    calm = isinstance(would, Keep) and would.is_routine
+    return Keep("R010", f"paused for {left_s} s more; else, by {would.rule}: {would.message}", calm)
 
 
-def r020_order(case: Case) -> Decision | None:
+def r020_failover_request(case: RuleContext) -> Decision | None:
     """An operator's order is over, or its target claims."""
-    order = case.ordered.order
+    order = case.request_address.request
     if order is None:
         return None
-    claim = reports_of(case.snapshot, [order.target])
-    if ended := orders.ended(case, order):
+    claim = get_report_versions(case.state, [order.target])
+    if ended := orders.find_request_end(case, order):
         outcome, reason = ended.outcome, ended.reason
-        back = None if outcome is RequestOutcome.COMPLETED else orders.way_back(case, order)
+        back = (
+            None
+            if outcome is RequestOutcome.COMPLETED
+            else orders.build_failback_request(case, order)
+        )
         if back:
-            reason += f"; order {back.id} is accepted: {_it(case)} to {case.name(back.target)}"
+            reason += f"; order {back.id} is accepted: {_it(case)} to {case.node_name(back.target)}"
         facts = HistoryFacts(
-            node=case.name(order.target),
+            node=case.node_name(order.target),
             request_id=back.id if back else "",
             ended_request_id=order.id,
             request_outcome=outcome,
             reason=reason,
         )
         sentence = f"order {order.id} ends: {reason}"
-        note = Note("R020", sentence, claim, case.address.answers, back, facts=facts)
-        return note if case.address.order is order else None
-    target = orders.preferred(case, order)
+        note = Update("R020", sentence, claim, case.address.replies, back, facts=facts)
+        return note if case.address.request is order else None
+    target = orders.find_claiming_target(case, order)
     # Two calls at once could land in either order.
-    if target is None or case.is_moving_in_time:
+    if target is None or case.is_moving_before_deadline:
         return None
     grant = _grant(case, "R020", target, f"an operator ordered it (order {order.id})")
-    return replace(grant, rested_on=claim, facts=replace(grant.facts, request_id=order.id))
+    return replace(grant, read_set=claim, facts=replace(grant.facts, request_id=order.id))
 
 
-def r030_moving(case: Case) -> Decision | None:
+def r030_moving(case: RuleContext) -> Decision | None:
     """A move is under way and its deadline has not passed."""
-    if not case.is_moving_in_time:
+    if not case.is_moving_before_deadline:
         return None
     left_s = (case.address.deadline_ms - case.now_ms) / 1000
     return Keep("R030", f"{_it(case)} is being moved; whoever does it has {left_s:.1f} s left")
 
 
-def r031_resume(case: Case) -> Decision | None:
+def r031_resume(case: RuleContext) -> Decision | None:
     """A move is past its deadline. It resumes, or waits if it could take the IP from a service."""
     if not _goes_on(case) or claims.has_left(case.holder):
         return None
     move = f"the move of {_it(case)} to {_holder(case)} (term {case.address.term})"
     # A newer report could change whether the move waits, so commits are conditional on the reports.
     nodes = [case.holder, *(case.possible_locations if case.is_target_stopped else ())]
-    read_set = reports_of(case.snapshot, [node.instance_id for node in nodes if node])
-    waits_for = case.move_waits_for
+    read_set = get_report_versions(case.state, [node.instance_id for node in nodes if node])
+    waits_for = case.move_blocked_by
     if waits_for is None:
         message = f"{move} was not finished; it is resumed"
         return Resume("R031", message, read_set, case.is_target_stopped)
     reason = f"{_holder(case)} does not run the service, and {waits_for.name} may be running it"
     message, address = f"{move} is waiting: {reason}", case.address
     if address.target_stopped:
-        return Keep("R031", message, calm=not case.claimants)
-    return Note("R031", message, read_set, address.answers, address.order, starts_waiting=True)
+        return Keep("R031", message, is_routine=not case.claimants)
+    return Update("R031", message, read_set, address.replies, address.request, starts_waiting=True)
 
 
-def _goes_on(case: Case) -> bool:
+def _goes_on(case: RuleContext) -> bool:
     """Whether a move is under way that is to be finished.
 
     One that could not be made in time must not bind the address to its node for ever: where the
@@ -132,90 +134,90 @@ def _goes_on(case: Case) -> bool:
     address = case.address
     if not case.is_moving or case.now_ms < address.deadline_ms:
         return case.is_moving
-    would = first_of(AUTOMATIC, case)
+    would = evaluate_rules(AUTOMATIC_RULES, case)
     return not isinstance(would, Grant) or would.holder == address.holder
 
 
-def r050_unclaimed(case: Case) -> Decision | None:
+def r050_unclaimed(case: RuleContext) -> Decision | None:
     """Nobody holds the address, and somebody claims it."""
-    if case.address.holder is not None or case.claimant is None:
+    if case.address.holder is not None or case.best_claimant is None:
         return None
-    return _grant(case, "R050", case.claimant, "nobody held it")
+    return _grant(case, "R050", case.best_claimant, "nobody held it")
 
 
-def r060_instance_goes(case: Case) -> Decision | None:
+def r060_instance_stopping(case: RuleContext) -> Decision | None:
     """EC2 says that the holder's instance goes away, and another node claims."""
-    state = claims.instance_goes(case.holder)
-    if state is None or case.claimant is None:
+    state = claims.shutdown_state(case.holder)
+    if state is None or case.best_claimant is None:
         return None
-    return _grant(case, "R060", case.claimant, f"EC2 says that {_holder(case)} is {state}")
+    return _grant(case, "R060", case.best_claimant, f"EC2 says that {_holder(case)} is {state}")
 
 
-def r061_gave_up(case: Case) -> Decision | None:
+def r061_holder_released(case: RuleContext) -> Decision | None:
     """The holder does not run it, is unhealthy or lost its Pacemaker, and another claims."""
-    reason = case.holder_gave_up
-    if reason is None or case.claimant is None:
+    reason = case.holder_release_reason
+    if reason is None or case.best_claimant is None:
         return None
-    return _grant(case, "R061", case.claimant, f"{_holder(case)} {reason}")
+    return _grant(case, "R061", case.best_claimant, f"{_holder(case)} {reason}")
 
 
-def r070_silent(case: Case) -> Decision | None:
+def r070_silent(case: RuleContext) -> Decision | None:
     """Another node claims, and the holder did not answer in time."""
-    if case.address.holder is None or case.claimant is None:
+    if case.address.holder is None or case.best_claimant is None:
         return None
-    if not case.holder_is_silent(case.claimant):
+    if not case.is_holder_silent(case.best_claimant):
         return None
-    silent_s = case.holder_silent_ms(case.claimant) / 1000
+    silent_s = case.holder_silence_ms(case.best_claimant) / 1000
     why = f"{_holder(case)} stopped reporting ({silent_s:.1f} s)"
-    taken = wrong_moves.record(case.snapshot, case.address, case.now_ms)
-    return replace(_grant(case, "R070", case.claimant, why), taken=taken)
+    taken = wrong_moves.record_takeover(case.state, case.address, case.now_ms)
+    return replace(_grant(case, "R070", case.best_claimant, why), takeovers=taken)
 
 
-def r071_quorate_side(case: Case) -> Decision | None:
+def r071_quorate_side(case: RuleContext) -> Decision | None:
     """Another node claims with a real quorum, and the holder answers without."""
-    if case.claimant is None or not case.holder_answers:
+    if case.best_claimant is None or not case.has_holder_responded:
         return None
-    if not case.alone_quorate(case.claimant):
+    if not case.has_sole_quorum(case.best_claimant):
         return None
     why = f"only its side is quorate, {_holder(case)} is cut off"
-    return _grant(case, "R071", case.claimant, why)
+    return _grant(case, "R071", case.best_claimant, why)
 
 
-def r073_group(case: Case) -> Decision | None:
+def r073_group(case: RuleContext) -> Decision | None:
     """Another node claims, and was granted another address of the same group more recently."""
-    if case.group_leader is None:
+    if case.group_claimant is None:
         return None
     why = f"the rest of its group has left {_holder(case)}"
-    return _grant(case, "R073", case.group_leader, why)
+    return _grant(case, "R073", case.group_claimant, why)
 
 
-def r080_drift(case: Case) -> Decision | None:
+def r080_drift(case: RuleContext) -> Decision | None:
     """The holder claims, and its own metadata service says that the address is not there.
 
     Another node's claim that no rule before this one grants does not change that, once the holder
     has answered it.
     """
     holder = case.holder
-    if holder is None or holder.report is None or not case.claims(holder):
+    if holder is None or holder.report is None or not case.is_claiming(holder):
         return None
-    if case.claimants and not case.holder_answers:
+    if case.claimants and not case.has_holder_responded:
         return None
-    if claims.is_followed(holder, case.address.resource):
+    if claims.is_moved_externally(holder, case.address.resource):
         return None
     ips, is_told = holder.report.public_ips, case.address.private_ip_index is not None
-    if ips is None or not is_told or case.address.public_ip in ips:
+    if ips is None or not is_told or case.address.ip in ips:
         return None
-    settled_for_ms = holder.report.said_at_ms - case.address.changed_at_ms
-    if case.address.phase is not Phase.SETTLED or settled_for_ms <= case.drift_pause_ms:
+    settled_for_ms = holder.report.sent_at_ms - case.address.changed_at_ms
+    if case.address.phase is not Phase.SETTLED or settled_for_ms <= case.drift_grace_ms:
         return None
     return _grant(case, "R080", holder, f"somebody had moved it away from {holder.name}")
 
 
-def r072_split_brain(case: Case) -> Decision | None:
+def r072_split_brain(case: RuleContext) -> Decision | None:
     """Another node claims, and the holder answers."""
-    if case.claimant is None or not case.holder_answers:
+    if case.best_claimant is None or not case.has_holder_responded:
         return None
-    claimant, holder = case.claimant, _holder(case)
+    claimant, holder = case.best_claimant, _holder(case)
     sentence = (
         f"{holder} keeps {_it(case)}: it answers, so {claimant.name}'s claim is a split-brain and "
         f"is refused; Pacemaker will stop the resource on {claimant.name}"
@@ -223,26 +225,28 @@ def r072_split_brain(case: Case) -> Decision | None:
     return Keep("R072", sentence)
 
 
-def r999_keep(case: Case) -> Decision:
+def r999_keep(case: RuleContext) -> Decision:
     """No other rule applies: the address stays where it is."""
-    if case.claimant is None:
+    if case.best_claimant is None:
         why = "no other node claims it"
         if case.claimants:
-            why = f"its claimant {case.passed_over(case.claimants[0])}"
+            why = f"its claimant {case.ineligible_reason(case.claimants[0])}"
         calm = not case.claimants
-        return Keep("R999", f"{_holder(case)} keeps {_it(case)}: {why}", calm=calm)
-    left_s = (case.allowed_silence_ms(case.claimant) - case.holder_silent_ms(case.claimant)) / 1000
+        return Keep("R999", f"{_holder(case)} keeps {_it(case)}: {why}", is_routine=calm)
+    left_s = (
+        case.allowed_silence_ms(case.best_claimant) - case.holder_silence_ms(case.best_claimant)
+    ) / 1000
     return Keep(
         "R999",
-        f"{_holder(case)} keeps {_it(case)} for now: {case.claimant.name} claims it, "
+        f"{_holder(case)} keeps {_it(case)} for now: {case.best_claimant.name} claims it, "
         f"and {_holder(case)} has {left_s:.1f} s left to answer",
     )
 
 
-AUTOMATIC: tuple[Rule, ...] = (
+AUTOMATIC_RULES: tuple[Rule, ...] = (
     r050_unclaimed,
-    r060_instance_goes,
-    r061_gave_up,
+    r060_instance_stopping,
+    r061_holder_released,
     r070_silent,
     r071_quorate_side,
     r073_group,
@@ -250,10 +254,16 @@ AUTOMATIC: tuple[Rule, ...] = (
     r072_split_brain,
     r999_keep,
 )
-RULES: tuple[Rule, ...] = (r010_paused, r020_order, r030_moving, r031_resume, *AUTOMATIC)
+RULES: tuple[Rule, ...] = (
+    r010_paused,
+    r020_failover_request,
+    r030_moving,
+    r031_resume,
+    *AUTOMATIC_RULES,
+)
 
 
-def first_of(rules: tuple[Rule, ...], case: Case) -> Decision:
+def evaluate_rules(rules: tuple[Rule, ...], case: RuleContext) -> Decision:
     """The decision of the first rule that applies."""
     for rule in rules:
         decision = rule(case)
@@ -262,10 +272,10 @@ def first_of(rules: tuple[Rule, ...], case: Case) -> Decision:
     raise AssertionError("the last rule always applies")
 
 
-def _grant(case: Case, rule: str, node: Node, why: str) -> Grant:
+def _grant(case: RuleContext, rule: str, node: Node, why: str) -> Grant:
     shown = node.report.public_ips if node.report else None
     # As where a person moved it by hand while nobody could decide.
-    is_there = case.address.holder != node.instance_id and case.address.public_ip in (shown or ())
+    is_there = case.address.holder != node.instance_id and case.address.ip in (shown or ())
     already = "; it is there already, says its metadata service" if is_there else ""
     facts = HistoryFacts(
         node=node.name,
@@ -273,12 +283,12 @@ def _grant(case: Case, rule: str, node: Node, why: str) -> Grant:
         reason=why + already,
     )
     sentence = f"{node.name} gets {_it(case)} under term {case.address.term + 1}: {facts.reason}"
-    return Grant(rule, sentence, case.rested_on, node.instance_id, facts=facts)
+    return Grant(rule, sentence, case.read_set, node.instance_id, facts=facts)
 
 
-def _it(case: Case) -> str:
-    return f"{case.address.public_ip} ({case.address.resource})"
+def _it(case: RuleContext) -> str:
+    return f"{case.address.ip} ({case.address.resource})"
 
 
-def _holder(case: Case) -> str:
-    return case.name(case.address.holder)
+def _holder(case: RuleContext) -> str:
+    return case.node_name(case.address.holder)

@@ -12,7 +12,7 @@ from hashlib import sha256
 from itertools import takewhile
 from typing import NamedTuple
 
-from eip_contract.answer import Answer
+from eip_contract.answer import Reply
 from eip_contract.vote import REFUSED, Ballot, Vote
 
 from eip_arbiter.decision.history import NO_FACTS, HistoryFacts
@@ -30,20 +30,20 @@ class Phase(Enum):
     MOVING = "moving"
 
 
-GOING_INSTANCE = ("stopping", "stopped", "shutting-down", "terminated")
+SHUTDOWN_STATES = ("stopping", "stopped", "shutting-down", "terminated")
 """The states of an instance that goes away, in the order in which it goes through them."""
 
 
-def overtaken_by(state: str) -> tuple[str, ...]:
+def list_superseded_states(state: str) -> tuple[str, ...]:
     """The states that `state` replaces if EC2 tells both of the same second, itself included.
 
     EC2's events tell whole seconds and come in any order.
     """
-    return (*takewhile(lambda earlier: earlier != state, GOING_INSTANCE), state)
+    return (*takewhile(lambda earlier: earlier != state, SHUTDOWN_STATES), state)
 
 
 @dataclass(frozen=True, slots=True)
-class Ec2Evidence:
+class InstanceStateEvent:
     """EC2's own word that an instance goes away.
 
     It holds for the incarnation that the node's agent had then: an agent that starts again is the
@@ -73,13 +73,13 @@ class Node:
     priority: int = 0
     nofailover: bool = False
     own_elastic_ips: Mapping[str, str] = field(default_factory=dict)
-    wrong_tags: str = ""
-    takes_any: bool = False
-    several_interfaces: bool = False
-    registered_for: int = 0
+    tag_errors: str = ""
+    source_dest_check_off: bool = False
+    has_multiple_interfaces: bool = False
+    registered_incarnation: int = 0
     report: LastReport | None = None
-    alarm_since_ms: int | None = None
-    ec2: Ec2Evidence | None = None
+    challenge_since_ms: int | None = None
+    ec2_event: InstanceStateEvent | None = None
 
     @property
     def name(self) -> str:
@@ -92,29 +92,29 @@ class Node:
         return (self.report and self.report.ballot) or Ballot()
 
     @property
-    def sole_instance(self) -> str:
+    def instance_id_if_unambiguous(self) -> str:
         """Its id if that names the interface too, since it has only one. Else ""."""
-        return "" if self.several_interfaces else self.instance_id
+        return "" if self.has_multiple_interfaces else self.instance_id
 
-    def lacks(self, private_ip_index: int | None) -> str | None:
+    def interface_problem(self, private_ip_index: int | None) -> str | None:
         """That an address for this private address can never come here, in words, or None."""
         if private_ip_index is None:
-            return None if self.takes_any else "has EC2's source/destination check on"
+            return None if self.source_dest_check_off else "has EC2's source/destination check on"
         if private_ip_index < len(self.private_ips):
             return None
         return f"has no private address number {private_ip_index}"
 
-    def would_lose(self, private_ip_index: int | None) -> str | None:
+    def displaced_elastic_ip(self, private_ip_index: int | None) -> str | None:
         """Its own Elastic IP that an address for this private address would throw off, or None."""
         return self.own_elastic_ips.get(self.private_ip(private_ip_index))
 
     def private_ip(self, index: int | None) -> str:
         """The private address with this number, "" without one."""
-        return "" if index is None or self.lacks(index) else self.private_ips[index]
+        return "" if index is None or self.interface_problem(index) else self.private_ips[index]
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class FailoverRequest:
     """An operator's preference for one node, for an address and the rest of its group.
 
     The target's agent has Pacemaker start the service there, and while the order stands the
@@ -127,32 +127,32 @@ class Order:
     force: bool
     issued_at_ms: int
     until_ms: int
-    holder: str = ""
+    previous_holder: str = ""
 
     @property
-    def mark(self) -> str:
+    def fingerprint(self) -> str:
         """What is remembered of it: short, since the state has to stay small."""
-        return id_mark(self.id) + _digest(f"{self.target} {self.force}")[:6]
+        return fingerprint_prefix(self.id) + _digest(f"{self.target} {self.force}")[:6]
 
 
-ID_MARK_LENGTH = 10
+FINGERPRINT_PREFIX_LENGTH = 10
 
 
-def id_mark(order_id: str) -> str:
+def fingerprint_prefix(order_id: str) -> str:
     """How every mark of an order with this id begins."""
-    return _digest(order_id)[:ID_MARK_LENGTH]
+    return _digest(order_id)[:FINGERPRINT_PREFIX_LENGTH]
 
 
 def _digest(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
-class Taken(NamedTuple):
+class Takeover(NamedTuple):
     """A move off a silent node (R070), and how many wrong moves there were before it."""
 
     incarnation: int
     at_ms: int
-    wrong_before: int
+    earlier_false_positives: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +177,7 @@ class Address:
 
     resource: str
     allocation_id: str
-    public_ip: str
+    ip: str
     private_ip_index: int | None = 0
     holder: str | None = None
     term: int = 0
@@ -187,24 +187,24 @@ class Address:
     deadline_ms: int = 0
     changed_at_ms: int = 0
     rule: str = ""
-    order: Order | None = None
-    ended_orders: tuple[str, ...] = ()
-    answers: Mapping[str, Answer] = field(default_factory=dict)
-    taken: Mapping[str, Taken] = field(default_factory=dict)
+    request: FailoverRequest | None = None
+    ended_requests: tuple[str, ...] = ()
+    replies: Mapping[str, Reply] = field(default_factory=dict)
+    takeovers: Mapping[str, Takeover] = field(default_factory=dict)
     granted_at_ms: int = 0
-    moves_in_a_row: int = 0
-    denials: int = 0
-    wrong_tags: str = ""
+    consecutive_failovers: int = 0
+    false_drift_count: int = 0
+    tag_errors: str = ""
     serve_without: bool = True
     denied_term: int = 0
     throttled: bool = False
     target_stopped: bool = False
     kind: str = ELASTIC_IP
-    found_at_ms: int = 0
-    foreign: bool = False
-    advice: str = field(default="", compare=False)
+    discovered_at_ms: int = 0
+    is_foreign: bool = False
+    stack_tag_advice: str = field(default="", compare=False)
 
-    def places_beside(self, nodes: Iterable[Node]) -> set[str]:
+    def targets_excluding(self, nodes: Iterable[Node]) -> set[str]:
         """Return the targets that EC2 has for this IP, except the interfaces of these nodes."""
         return list_targets(self.interface_id or "") - {node.interface_id for node in nodes}
 
@@ -214,9 +214,9 @@ class Address:
         return self.phase is Phase.MOVING and self.denied_term == self.term
 
     @property
-    def rival(self) -> str | None:
+    def split_brain_claimant(self) -> str | None:
         """In a split-brain, the instance that first claimed it though the holder answers."""
-        rivals = [(a.at_ms, instance) for instance, a in self.answers.items() if a.is_split_brain]
+        rivals = [(a.at_ms, instance) for instance, a in self.replies.items() if a.is_split_brain]
         return min(rivals)[1] if rivals else None
 
 
@@ -238,23 +238,23 @@ class HistoryEntry:
     term: int
     at_ms: int
     kind: str
-    text: str
+    message: str
     evidence: str
     rule: str = ""
     facts: HistoryFacts = NO_FACTS
 
     @property
-    def sentence(self) -> str:
+    def prefixed_message(self) -> str:
         """The rule and the text as one line."""
-        return f"{self.rule}: {self.text}" if self.rule else self.text
+        return f"{self.rule}: {self.message}" if self.rule else self.message
 
 
-AHEAD_SECONDS = 300
+MAX_INCARNATION_AHEAD_SECONDS = 300
 """An incarnation begins as the time in seconds, and no clock may be further ahead than this."""
 
 
 @dataclass(frozen=True, slots=True)
-class FormerReport:
+class Tombstone:
     """Which report of a node was its newest when it was forgotten: an older one is no news."""
 
     incarnation: int
@@ -263,7 +263,7 @@ class FormerReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class ClusterState:
     """A cluster at one instant; `version` changes with every committed decision.
 
     `paused_until_ms`: until then nothing is granted but by order; 0 when it is not paused.
@@ -279,25 +279,25 @@ class Snapshot:
     addresses: Mapping[str, Address] = field(default_factory=dict)
     paused_until_ms: int = 0
     table_id: str = field(default="", compare=False)
-    waiting: tuple[HistoryEntry, ...] = ()
-    former: Mapping[str, FormerReport] = field(default_factory=dict)
+    outbox: tuple[HistoryEntry, ...] = ()
+    tombstones: Mapping[str, Tombstone] = field(default_factory=dict)
     paused_by: str = ""
-    pause_replaced: str = ""
+    replaced_pause: str = ""
     membership: Membership = field(default_factory=Membership)
     votes: Mapping[str, Vote] = field(default_factory=dict)
 
     @property
-    def voter(self) -> str:
+    def vote_holder(self) -> str:
         """The instance that has Corosync's third vote, "" for none; see `votes`."""
-        return next((i for i, vote in self.votes.items() if vote.word != REFUSED), "")
+        return next((i for i, vote in self.votes.items() if vote.state != REFUSED), "")
 
     @property
-    def is_blank(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether it is no cluster: one that has left, or whose first node is being registered."""
         return not (self.nodes or self.addresses)
 
     @property
-    def own(self) -> Mapping[str, Node]:
+    def verified_nodes(self) -> Mapping[str, Node]:
         """The nodes without strangers, whose reports decide nothing."""
         known = self.membership
         if not known.members:
@@ -305,11 +305,13 @@ class Snapshot:
         own = {*known.members, *known.joining, *(a.holder for a in self.addresses.values())}
         return {instance: node for instance, node in self.nodes.items() if instance in own}
 
-    def nodes_named(self, name: str) -> tuple[Node, ...]:
+    def find_nodes(self, name: str) -> tuple[Node, ...]:
         """The registered nodes that this name can mean: one instance id, or whoever says the name.
 
         A name is only what a node says of itself, so two of them are no reason to choose one.
         """
         if name in self.nodes:
             return (self.nodes[name],)
-        return tuple(n for n in self.own.values() if n.report and n.report.node_name == name)
+        return tuple(
+            n for n in self.verified_nodes.values() if n.report and n.report.node_name == name
+        )

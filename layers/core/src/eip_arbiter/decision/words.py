@@ -12,31 +12,31 @@ _LINK = re.compile(r":(?=//)|(?<=\w)\.(?=[a-z]{2})(?!(service|socket|mount)\b)",
 """What makes mail and chat programs see a link. The names of systemd's units are left alone."""
 
 
-def harmless(text: str) -> str:
+def sanitize(text: str) -> str:
     """Foreign text that no program takes for a link, a mention or markup."""
     text = "".join(c if c.isprintable() else " " for c in text).translate(_HARMLESS)
     text = re.sub(r"(?<![a-zA-Z0-9])@|&(?=#?\w+;)", r"\g<0> ", text).replace("](", "] (")
     # A line that begins like ours might be pasted.
-    return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", unlinked(text))
+    return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", defang_links(text))
 
 
-def unlinked(text: str) -> str:
+def defang_links(text: str) -> str:
     """`example[.]com`. A node chooses its own name, so mails do this to whole sentences."""
     return _LINK.sub(r"[\g<0>]", text)
 
 
-def quoted(*texts: str) -> str:
+def quote_untrusted(*texts: str) -> str:
     """The same in quotation marks, which it cannot contain."""
-    return listed(f"“{harmless(text)}”" for text in texts)
+    return join_names(f"“{sanitize(text)}”" for text in texts)
 
 
-def listed(names: Iterable[str]) -> str:
+def join_names(names: Iterable[str]) -> str:
     """`n1, n2 and n3`."""
     *first, last = names
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def lasting(ms: int) -> str:
+def format_duration(ms: int) -> str:
     """A duration, as exact as the eye takes in: `95 s`, `12 min`, `30 h`, `4 days`."""
     seconds = max(0, ms) // 1000
     for unit, length, most in _UNITS:
@@ -45,6 +45,6 @@ def lasting(ms: int) -> str:
     return f"{seconds // 86_400} days"
 
 
-def ago(ms: int) -> str:
+def format_age(ms: int) -> str:
     """The same of something that is past."""
-    return f"{lasting(ms)} ago"
+    return f"{format_duration(ms)} ago"

@@ -13,15 +13,28 @@ from functools import cached_property
 from typing import Any
 
 from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.policy import HOUR_MS
-from eip_arbiter.decision.snapshot import Node, Order, Snapshot
-from eip_arbiter.decision.words import ago, harmless, listed
+from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Node
+from eip_arbiter.decision.words import format_age, join_names, sanitize
 from eip_arbiter.fleet import outages, readiness
-from eip_arbiter.fleet.readiness import absent, chance, cut_off, is_meant_out
-from eip_arbiter.fleet.times import until
-from eip_arbiter.looks import Ec2Word, Seen
-from eip_arbiter.problem import AT_RISK, DOWN, NOTE, RUNBOOK, SEVERITIES, Problem, typed
+from eip_arbiter.fleet.readiness import (
+    get_reported_resource,
+    is_excluded_on_purpose,
+    partitioned_reason,
+    unreachable_reason,
+)
+from eip_arbiter.fleet.times import format_deadline
+from eip_arbiter.looks import CheckResult, Ec2Findings
+from eip_arbiter.problem import (
+    AT_RISK,
+    DOWN,
+    NOTE,
+    RUNBOOK_SECTIONS,
+    SEVERITIES,
+    Problem,
+    build_command,
+)
 
 SOON_MS = 20_000
 """Longer than a failover takes."""
@@ -41,56 +54,63 @@ _CAUSES = {
 
 
 @dataclass(frozen=True)
-class Served:
+class AddressHealth:
     """One address at one instant, and EC2's last word about it."""
 
-    case: Case
-    word: Ec2Word
+    context: RuleContext
+    findings: Ec2Findings
 
     @cached_property
-    def outlook(self) -> readiness.Outlook:
+    def readiness(self) -> readiness.Readiness:
         """What a failure of its holder would come to."""
-        return readiness.outlook(self.case, self.word)
+        return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
     def outage(self) -> outages.Outage | None:
         """Why nobody is served by it."""
-        return outages.outage(self.case, self.word)
+        return outages.find_outage(self.context, self.findings)
 
     @cached_property
-    def running(self) -> list[str]:
+    def running_nodes(self) -> list[str]:
         """Who runs its resource. A node that died as it ran it has said nothing since the move."""
-        case, moved_ms = self.case, self.case.address.changed_at_ms
+        case, moved_ms = self.context, self.context.address.changed_at_ms
         return sorted(
             node.name
-            for node in case.snapshot.own.values()
-            if case.state_on(node) == "started" and not absent(case, node)
-            if node is case.holder or (node.report and node.report.said_at_ms > moved_ms)
+            for node in case.state.verified_nodes.values()
+            if case.resource_state(node) == "started" and not unreachable_reason(case, node)
+            if node is case.holder or (node.report and node.report.sent_at_ms > moved_ms)
         )
 
     @property
     def failover(self) -> str:
         """Whether a failover would work now: yes, no, unknown, or by order only."""
-        if self.outage or len(self.running) > 1:
+        if self.outage or len(self.running_nodes) > 1:
             return "no"
-        if self.case.ordered.order:
+        if self.context.request_address.request:
             return "unknown"
-        is_held = self.outlook.verdict == "yes" and self.case.is_paused
-        return "by order only" if is_held else self.outlook.verdict
+        is_held = self.readiness.verdict == "yes" and self.context.is_paused
+        return "by order only" if is_held else self.readiness.verdict
 
 
-def problems(
-    snapshot: Snapshot, addresses: list[Served], seen: Seen, now_ms: int, options: str = ""
+def find_problems(
+    snapshot: ClusterState,
+    addresses: list[AddressHealth],
+    seen: CheckResult,
+    now_ms: int,
+    options: str = "",
 ) -> tuple[Problem, ...]:
     """The worst first, and consequences after their cause; `options` end each command."""
     found = dict[str, Problem]()
     for each in _Finder(snapshot, addresses, seen).all(now_ms):
-        before = seen.episodes.get(each.key)
-        known = [each.since_ms, before.problem.since_ms if before and not before.gone_ms else 0]
+        before = seen.alerts.get(each.key)
+        known = [
+            each.since_ms,
+            before.problem.since_ms if before and not before.cleared_at_ms else 0,
+        ]
         silenced_ms = seen.silences.get(each.key, 0)
         whole = replace(
             each,
-            command=typed(each.cluster, each.request, options),
+            command=build_command(each.cluster, each.remediation, options),
             since_ms=min(filter(None, known), default=now_ms),
             silenced_until_ms=silenced_ms if silenced_ms > now_ms else 0,
         )
@@ -103,7 +123,11 @@ def problems(
 
 
 def _rank(problem: Problem) -> tuple[int, int, str]:
-    return SEVERITIES.index(problem.severity), list(RUNBOOK).index(problem.kind), problem.about
+    return (
+        SEVERITIES.index(problem.severity),
+        list(RUNBOOK_SECTIONS).index(problem.kind),
+        problem.subject,
+    )
 
 
 def _lead(problem: Problem, caused: list[Problem]) -> tuple[bool, tuple[int, int, str]]:
@@ -124,17 +148,19 @@ def _cause(problem: Problem, found: dict[str, Problem], kinds: list[str]) -> str
     return ""
 
 
-def doing(case: Case, order: Order) -> str:
+def describe_progress(case: RuleContext, order: FailoverRequest) -> str:
     """How far an order has come."""
-    target, resource = case.snapshot.nodes.get(order.target), case.address.resource
-    progress = target.report.order if target and target.report else None
-    name = case.name(order.target)
+    target, resource = case.state.nodes.get(order.target), case.address.resource
+    progress = target.report.request if target and target.report else None
+    name = case.node_name(order.target)
     if progress is None:
         return f"{name} has not seen the request yet"
     if progress.state == "seen":
         return f"{name} is asking its Pacemaker whether it can run {resource}"
-    states = sorted((node.name, case.state_on(node)) for node in case.snapshot.own.values())
-    seen = listed(f"{state} on {node}" for node, state in states)
+    states = sorted(
+        (node.name, case.resource_state(node)) for node in case.state.verified_nodes.values()
+    )
+    seen = join_names(f"{state} on {node}" for node, state in states)
     return f"Pacemaker is moving the service to {name}: {resource} is {seen}"
 
 
@@ -142,25 +168,25 @@ def doing(case: Case, order: Order) -> str:
 class _Finder:
     """Finds each problem by itself; of two with one key, the worse one counts."""
 
-    snapshot: Snapshot
-    addresses: list[Served]
-    seen: Seen
+    snapshot: ClusterState
+    addresses: list[AddressHealth]
+    seen: CheckResult
 
     def all(self, now_ms: int) -> Iterator[Problem]:
-        reports = [node.report for node in self.snapshot.own.values() if node.report]
-        if not self.snapshot.addresses and any(now_ms - r.said_at_ms < HOUR_MS for r in reports):
+        reports = [node.report for node in self.snapshot.verified_nodes.values() if node.report]
+        if not self.snapshot.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
             why = f"nothing usable has the tag eip-arbiter:cluster={self.snapshot.cluster_id}"
-            told = why, *map(harmless, self.seen.tags)
+            told = why, *map(sanitize, self.seen.tag_errors)
             yield self._problem("tags", "", "it has no address", *told, severity=AT_RISK)
         for served in self.addresses:
             yield from self._of_the_service(served)
-            yield from self._split_brain(served.case)
-            lead = min(each.resource for each in served.case.group)
+            yield from self._split_brain(served.context)
+            lead = min(each.resource for each in served.context.group)
             down = f"{self.snapshot.cluster_id}/{lead}/down" if served.outage else ""
             for each in (*self._of_the_holder(served), *self._of_the_standbys(served)):
                 yield replace(each, cause=down or each.cause)
         for served in self.addresses[:1]:
-            yield from self._of_the_cluster(served.case)
+            yield from self._of_the_cluster(served.context)
 
     def _problem(
         self, kind: str, about: str, fact: str, *why: str, severity: str = NOTE, **more: Any
@@ -173,103 +199,132 @@ class _Finder:
         reasons = " ".join(f"{text}." for text in said)
         return Problem(cluster, about, kind, severity, f"{begins}{fact}.", reasons, **more)
 
-    def _of_the_service(self, served: Served) -> Iterator[Problem]:
-        case, address, order = served.case, served.case.address, served.case.address.order
+    def _of_the_service(self, served: AddressHealth) -> Iterator[Problem]:
+        case, address, order = (
+            served.context,
+            served.context.address,
+            served.context.address.request,
+        )
         # The addresses of a group are one service.
         lead = min(each.resource for each in case.group)
         if outage := served.outage:
-            it = f"{self.snapshot.cluster_id} ({listed(each.public_ip for each in case.group)})"
+            it = f"{self.snapshot.cluster_id} ({join_names(each.ip for each in case.group)})"
             fact = f"DOWN: nobody serves {it}"
-            fact = fact if outage.certain else f"DOWN or cut off from AWS: no word from {it}"
-            request = outages.cure(case, served.word)
+            fact = fact if outage.is_confirmed else f"DOWN or cut off from AWS: no word from {it}"
+            request = outages.suggest_remediation(case, served.findings)
             yield self._problem(
-                *("down", lead, fact, outage.why, *outages.others(case, served.outlook)),
+                *(
+                    "down",
+                    lead,
+                    fact,
+                    outage.reason,
+                    *outages.explain_no_takeover(case, served.readiness),
+                ),
                 severity=DOWN,
-                request=request,
+                remediation=request,
                 since_ms=outage.since_ms,
-                is_unconfirmed=not outage.certain,
-                patience_ms=AT_WORK_MS if request["verb"] == "status" else SOON_MS,
+                is_unconfirmed=not outage.is_confirmed,
+                grace_ms=AT_WORK_MS if request["verb"] == "status" else SOON_MS,
             )
-        if len(served.running) > 1:
-            fact = f"{listed(served.running)} run {address.resource} at the same time"
-            why = f"{case.name(address.holder)} has the address", "stop the other copy"
-            yield self._problem("copies", lead, fact, *why, severity=AT_RISK, patience_ms=SOON_MS)
+        if len(served.running_nodes) > 1:
+            fact = f"{join_names(served.running_nodes)} run {address.resource} at the same time"
+            why = f"{case.node_name(address.holder)} has the address", "stop the other copy"
+            yield self._problem("copies", lead, fact, *why, severity=AT_RISK, grace_ms=SOON_MS)
         if order:
-            fact = f"the service is being moved to {case.name(order.target)}, as an operator asked"
+            fact = f"the service is being moved to {case.node_name(order.target)}, as an operator asked"
             which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
-            more: dict[str, Any] = {"request": {"verb": "cancel", **which}}
-            why = doing(case, order), f"the request ends at {until(order.until_ms, case.now_ms)}"
+            more: dict[str, Any] = {"remediation": {"verb": "cancel", **which}}
+            why = (
+                describe_progress(case, order),
+                f"the request ends at {format_deadline(order.until_ms, case.now_ms)}",
+            )
             yield self._problem("order", lead, fact, *why, since_ms=order.issued_at_ms, **more)
 
-    def _split_brain(self, case: Case) -> Iterator[Problem]:
+    def _split_brain(self, case: RuleContext) -> Iterator[Problem]:
         holder = case.holder
-        if holder is None or absent(case, holder) or not case.claims(holder):
+        if holder is None or unreachable_reason(case, holder) or not case.is_claiming(holder):
             return
-        apart = [node.name for node in readiness.standbys(case) if readiness.is_apart(case, node)]
+        apart = [
+            node.name
+            for node in readiness.list_standby_nodes(case)
+            if readiness.is_split_from_holder(case, node)
+        ]
         if apart:
-            fact = f"split-brain, {listed(apart)} cannot reach {holder.name}"
+            fact = f"split-brain, {join_names(apart)} cannot reach {holder.name}"
             why = f"{holder.name} keeps the address", "check the network between the nodes"
-            rival = case.address.answers.get(case.address.rival or "")
-            more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "patience_ms": SOON_MS}
+            rival = case.address.replies.get(case.address.split_brain_claimant or "")
+            more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "grace_ms": SOON_MS}
             yield self._problem("split-brain", "", fact, *why, severity=AT_RISK, **more)
 
-    def _of_the_holder(self, served: Served) -> Iterator[Problem]:
-        case, node = served.case, served.case.holder
+    def _of_the_holder(self, served: AddressHealth) -> Iterator[Problem]:
+        case, node = served.context, served.context.holder
         if node is None:
             return
-        said, resource = chance(case, node), case.address.resource
-        why = absent(case, node) or case.out_of_service(node)
+        said, resource = get_reported_resource(case, node), case.address.resource
+        why = unreachable_reason(case, node) or case.unavailable_reason(node)
         if why is None and said.state == "unknown":
             why = f"cannot tell whether {resource} runs there: see its agent's setting resources"
-        elif why is None and said.could_run is False and not case.ordered.order:
-            why = f"has the address, but cannot keep running {resource}{readiness.says(said)}"
-        elif why is None and said.state != "started" and not (served.outage or case.move_waits_for):
+        elif why is None and said.could_run is False and not case.request_address.request:
+            why = f"has the address, but cannot keep running {resource}{readiness.format_pacemaker_reason(said)}"
+        elif (
+            why is None and said.state != "started" and not (served.outage or case.move_blocked_by)
+        ):
             why = f"does not run {resource}"
         if why:
             fact = f"{node.name}, the active node, needs a look"
             yield self._node(case, node, fact, why, severity=AT_RISK)
 
-    def _of_the_standbys(self, served: Served) -> Iterator[Problem]:
-        case, outlook = served.case, served.outlook
-        standbys, ill = readiness.standbys(case), ""
-        for node in sorted(standbys, key=lambda node: is_meant_out(case, node, served.word)):
-            why = outlook.reasons.get(node.instance_id)
-            is_meant = is_meant_out(case, node, served.word)
+    def _of_the_standbys(self, served: AddressHealth) -> Iterator[Problem]:
+        case, outlook = served.context, served.readiness
+        standbys, ill = readiness.list_standby_nodes(case), ""
+        for node in sorted(
+            standbys, key=lambda node: is_excluded_on_purpose(case, node, served.findings)
+        ):
+            why = outlook.node_reasons.get(node.instance_id)
+            is_meant = is_excluded_on_purpose(case, node, served.findings)
             # A spare that died is worth a page even while another one is left.
             matters = (
-                node.instance_id in outlook.blamed or absent(case, node) or cut_off(case, node)
+                node.instance_id in outlook.blocking_nodes
+                or unreachable_reason(case, node)
+                or partitioned_reason(case, node)
             )
-            if why and (not is_meant or (matters and not case.ordered.order)):
+            if why and (not is_meant or (matters and not case.request_address.request)):
                 fact, severity = f"{node.name} cannot take over", AT_RISK if matters else NOTE
                 cause = ill if is_meant else ""
                 found = self._node(case, node, fact, why, severity=severity, cause=cause)
                 ill = ill or (found.key if matters else "")
                 yield found
-        if outlook.why and not outlook.blamed and not case.ordered.order:
+        if outlook.reason and not outlook.blocking_nodes and not case.request_address.request:
             fact = "a failover would not work"
             fact = fact if outlook.verdict == "no" else "nobody knows whether a failover would work"
             # A missing node may be why Pacemaker has no quorum to spare, but not why a tag is gone.
-            cause = "" if served.word.untagged else ill
+            cause = "" if served.findings.is_untagged else ill
             lead = min(each.resource for each in case.group)
-            yield self._problem("failover", lead, fact, outlook.why, severity=AT_RISK, cause=cause)
+            yield self._problem(
+                "failover", lead, fact, outlook.reason, severity=AT_RISK, cause=cause
+            )
 
-    def _node(self, case: Case, node: Node, fact: str, why: str, **more: Any) -> Problem:
+    def _node(self, case: RuleContext, node: Node, fact: str, why: str, **more: Any) -> Problem:
         todo = f"run eip-agent doctor on {node.name} to see how to fix it"
-        if absent(case, node):
-            more["since_ms"] = node.report.said_at_ms if node.report else 0
+        if unreachable_reason(case, node):
+            more["since_ms"] = node.report.sent_at_ms if node.report else 0
             todo = f"check that {node.instance_id} is up, and that its agent runs"
-        if claims.instance_goes(node) == "terminated" and node is not case.holder:
-            more["request"], todo = {"verb": "forget", "node": node.instance_id}, "replace it"
+        if claims.shutdown_state(node) == "terminated" and node is not case.holder:
+            more["remediation"], todo = {"verb": "forget", "node": node.instance_id}, "replace it"
         return self._problem("node", node.instance_id, fact, f"{node.name} {why}", todo, **more)
 
-    def _of_the_cluster(self, case: Case) -> Iterator[Problem]:
+    def _of_the_cluster(self, case: RuleContext) -> Iterator[Problem]:
         snapshot = self.snapshot
         if case.is_paused:
-            ends = until(snapshot.paused_until_ms, case.now_ms)
+            ends = format_deadline(snapshot.paused_until_ms, case.now_ms)
             fact = f"automatic failover is paused until {ends}"
             who = [f"paused {snapshot.paused_by}"] if snapshot.paused_by else []
-            yield self._problem("pause", "", fact, *who, request={"verb": "resume"})
-        heard = [(n, n.report) for n in snapshot.own.values() if n.report and not absent(case, n)]
+            yield self._problem("pause", "", fact, *who, remediation={"verb": "resume"})
+        heard = [
+            (n, n.report)
+            for n in snapshot.verified_nodes.values()
+            if n.report and not unreachable_reason(case, n)
+        ]
         if heard and all(report.pacemaker_state == "maintenance" for _, report in heard):
             fact = "Pacemaker is in maintenance, so it moves nothing"
             yield self._problem("maintenance", "", fact, severity=AT_RISK)
@@ -277,25 +332,27 @@ class _Finder:
             fact = f"{node.name} cannot read its metadata service"
             why = "an address that is moved away by hand is not moved back"
             yield self._problem("metadata", node.instance_id, fact, why)
-        if away := readiness.without_vote(case):
-            fact = f"do not stop a node now, the third vote is away on {listed(away)}"
+        if away := readiness.list_nodes_without_quorum_device(case):
+            fact = f"do not stop a node now, the third vote is away on {join_names(away)}"
             todo = f"run eip-agent doctor on {away[0]}"
             yield self._problem("vote", "", fact, todo, severity=AT_RISK)
-        if self.seen.tags:
+        if self.seen.tag_errors:
             fact = "a tag of an address is not in force"
-            yield self._problem("tags", "", fact, *map(harmless, self.seen.tags))
+            yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
         for instance, node in snapshot.nodes.items():
-            if instance not in snapshot.own and not claims.instance_goes(node):
+            if instance not in snapshot.verified_nodes and not claims.shutdown_state(node):
                 yield self._stranger(case, node)
-            elif node.wrong_tags:
+            elif node.tag_errors:
                 fact = f"a tag of {node.name} is wrong"
-                yield self._problem("tags", instance, fact, harmless(node.wrong_tags))
+                yield self._problem("tags", instance, fact, sanitize(node.tag_errors))
 
-    def _stranger(self, case: Case, node: Node) -> Problem:
+    def _stranger(self, case: RuleContext, node: Node) -> Problem:
         instance, report = node.instance_id, node.report
-        corosync = harmless(self.snapshot.membership.strangers.get(instance, "unknown"))
+        corosync = sanitize(self.snapshot.membership.unverified.get(instance, "unknown"))
         fact = f"{instance} has the cluster's tag, but has never met a member"
-        heard = f", and last reported {ago(case.now_ms - report.said_at_ms)}" if report else ""
+        heard = (
+            f", and last reported {format_age(case.now_ms - report.sent_at_ms)}" if report else ""
+        )
         why = f"it is in the Corosync cluster {corosync}{heard}", "it gets no address"
         todo = "if it is a copy, stop its agent and take its tag eip-arbiter:cluster off"
         return self._problem("stranger", instance, fact, *why, todo)

@@ -10,7 +10,7 @@ from typing import Any
 from eip_arbiter.handlers import LambdaContext
 from eip_arbiter.operate.inspecting import Inspection
 from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.outcomes import Outcomes
+from eip_arbiter.operate.outcomes import RequestWaiter
 from eip_arbiter.operate.requests import RefusedError
 
 
@@ -30,9 +30,9 @@ class ApiHandler:
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any]:
         """Run one request and return its response. A refused request changes nothing."""
-        arbiter = self.inspection.arbiter.within(context.get_remaining_time_in_millis())
+        arbiter = self.inspection.arbiter.for_invocation(context.get_remaining_time_in_millis())
         inspection = replace(self.inspection, arbiter=arbiter)
-        wait = Outcomes(arbiter, inspection.reader, self.sleep).wait
+        wait = RequestWaiter(arbiter, inspection.reader, self.sleep).wait
         try:
             return operate(arbiter, event, context.aws_request_id, inspection.verbs(), wait)
         except RefusedError as refused:

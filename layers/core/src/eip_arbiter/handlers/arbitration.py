@@ -13,7 +13,7 @@ from eip_contract.envelope import (
 from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.intake import Intake
+from eip_arbiter.arbitrate.intake import ReportLimiter
 from eip_arbiter.aws import url_answer
 from eip_arbiter.handlers import LambdaContext
 
@@ -25,7 +25,7 @@ class ArbitrationHandler:
 
     def __init__(self, arbiter: Arbiter) -> None:
         self._arbiter = arbiter
-        self._limiter = Intake(clock=arbiter.clock, tell=arbiter.telemetry.rejected)
+        self._limiter = ReportLimiter(clock=arbiter.clock, tell=arbiter.telemetry.rejected)
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
         """Handle one EventBridge event or one request to the function URL.
@@ -41,7 +41,7 @@ class ArbitrationHandler:
                 function `ArbitrateUrgent`, which Lambda retries twice.
             MoveFailedError: EC2 did not describe an instance that reports for the first time.
         """
-        arbiter = self._arbiter.within(context.get_remaining_time_in_millis())
+        arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())
         if is_url_request(event):
             account = context.invoked_function_arn.split(":")[4]
             return self._respond(arbiter, event, account)
@@ -51,8 +51,8 @@ class ArbitrationHandler:
                 arbiter.on_instance_state(*parse_instance_state(event))
             else:
                 envelope = parse_envelope(event)
-                if not self._limiter.drops(envelope.report):
-                    arbiter.on_report(envelope.report, envelope.said_at_ms)
+                if not self._limiter.should_drop(envelope.report):
+                    arbiter.on_report(envelope.report, envelope.sent_at_ms)
         except ReportRejected as rejection:
             self._log_rejection(rejection, ascii(source)[:120])
         return None
@@ -61,19 +61,21 @@ class ArbitrationHandler:
         """Apply a report sent to the function URL, and return the cluster's state or an error."""
         try:
             envelope = parse_url_request(request, account)
-            if self._limiter.drops(envelope.report):
+            if self._limiter.should_drop(envelope.report):
                 too_many = ReportRejected("too_many", "the node reports too often")
-                return url_answer.of_refusal(too_many)
-            return url_answer.of_state(arbiter.on_report(envelope.report, envelope.said_at_ms))
+                return url_answer.build_error_response(too_many)
+            return url_answer.build_state_response(
+                arbiter.on_report(envelope.report, envelope.sent_at_ms)
+            )
         except ReportRejected as rejection:
             self._log_rejection(rejection, URL_SOURCE)
             if rejection.reason == "doubled":
                 # The same report already arrived via EventBridge. The node still needs the result.
                 state = arbiter.store.read(envelope.report.cluster_id)
                 if state is not None:
-                    return url_answer.of_state(state)
-            return url_answer.of_refusal(rejection)
+                    return url_answer.build_state_response(state)
+            return url_answer.build_error_response(rejection)
 
     def _log_rejection(self, rejection: ReportRejected, source: str) -> None:
-        if self._limiter.is_told(source):
+        if self._limiter.should_log_rejection(source):
             self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)

@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from eip_arbiter.handlers import LambdaContext
-from eip_arbiter.watch.watching import Watch
+from eip_arbiter.watch.watching import Reconciler
 
 
 @dataclass(frozen=True)
 class ReconcilerHandler:
     """Handles the events of the one-minute schedule."""
 
-    watch: Watch
+    watch: Reconciler
 
     def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
         """Check every cluster once, and return the counts of `Watch.run`.
@@ -21,5 +21,5 @@ class ReconcilerHandler:
         An AWS error is raised. The next run checks again, and `WatchAlarm` fires after three
         failed runs.
         """
-        arbiter = self.watch.arbiter.within(context.get_remaining_time_in_millis())
+        arbiter = self.watch.arbiter.for_invocation(context.get_remaining_time_in_millis())
         return replace(self.watch, arbiter=arbiter).run()

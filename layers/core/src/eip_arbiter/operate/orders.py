@@ -12,25 +12,31 @@ from typing import Any
 
 from eip_arbiter.arbitrate import narrating
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.narrating import named
+from eip_arbiter.arbitrate.narrating import describe_address
 from eip_arbiter.decision import claims, orders
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.history import HistoryFacts, RequestOutcome
 from eip_arbiter.decision.outcome import Grant
-from eip_arbiter.decision.policy import BY_HAND
-from eip_arbiter.decision.snapshot import Node, Order, Phase, Snapshot, id_mark
+from eip_arbiter.decision.policy import MANUAL_RULE
+from eip_arbiter.decision.snapshot import (
+    ClusterState,
+    FailoverRequest,
+    Node,
+    Phase,
+    fingerprint_prefix,
+)
 from eip_arbiter.fleet import readiness
 from eip_arbiter.operate.requests import (
-    OvertakenError,
+    ConflictError,
+    Payload,
     RefusalCode,
     RefusedError,
-    Request,
-    known_address,
-    known_cluster,
-    known_node,
-    unless_lost,
+    find_address,
+    find_node,
+    load_cluster,
+    require_committed,
 )
-from eip_arbiter.ports import MoveFailedError, StoreUnansweredError
+from eip_arbiter.ports import Ec2Error, StoreError
 
 ORDER_MS = 600_000
 """The longest that Pacemaker may be at work for an order: a large database stops for minutes."""
@@ -38,15 +44,15 @@ WAIT_SECONDS = 15
 FORCED_DRY_RUN_MS = 5_000
 """A forced request starts no dry run later than this, so that a slow EC2 cannot use up its time."""
 
-Wait = Callable[[Case, Order, int], dict[str, Any]]
+Wait = Callable[[RuleContext, FailoverRequest, int], dict[str, Any]]
 """Gives an order's outcome, once it is over or at that time of the arbiter's clock."""
 
 
 @dataclass(frozen=True)
-class _Wish:
+class _MoveRequest:
     """What an order and a move by hand both say."""
 
-    case: Case
+    case: RuleContext
     target: Node
     force: bool
     dry_run: bool
@@ -54,21 +60,24 @@ class _Wish:
     by: str
 
     @classmethod
-    def read(cls, arbiter: Arbiter, fields: Request) -> _Wish:
+    def read(cls, arbiter: Arbiter, fields: Payload) -> _MoveRequest:
         name = fields.name("target", "the node that is to get the address")
         rest = fields.flag("force"), fields.flag("dry_run"), fields.author(), fields.by
         case = _case(arbiter, fields)
-        return cls(case, known_node(case.snapshot, name), *rest)
+        return cls(case, find_node(case.state, name), *rest)
 
     @property
     def route(self) -> str:
-        what, holder = " and ".join(map(named, self.case.group)), self.case.address.holder
-        return f"{what} from {self.case.name(holder)} to {self.target.name}"
+        what, holder = (
+            " and ".join(map(describe_address, self.case.group)),
+            self.case.address.holder,
+        )
+        return f"{what} from {self.case.node_name(holder)} to {self.target.name}"
 
     @property
     def facts(self) -> HistoryFacts:
         holder = self.case.address.holder
-        previous_node = self.case.name(holder) if holder else ""
+        previous_node = self.case.node_name(holder) if holder else ""
         return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.by)
 
     def answer(self, outcome: str, sentence: str) -> dict[str, Any]:
@@ -78,21 +87,23 @@ class _Wish:
         return {**self.answer("would-move", f"{plan}; nothing was done"), "plan": plan}
 
 
-def order(
+def request_failover(
     arbiter: Arbiter, payload: Mapping[str, Any], invocation_id: str, wait: Wait
 ) -> dict[str, Any]:
     """Has the target's Pacemaker take the service over, and says what became of it.
 
     Idempotent by request id: asked again, it only waits for the first one.
     """
-    fields = Request(payload["verb"], payload)
+    fields = Payload(payload["verb"], payload)
     holder = fields.name("holder", "the node that holds the address", "")
     order_id = fields.name("request_id", "this order", invocation_id)
     wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
-    wish = _Wish.read(arbiter, fields)
+    wish = _MoveRequest.read(arbiter, fields)
     case = wish.case
     times = case.now_ms, case.now_ms + ORDER_MS
-    wanted = Order(order_id, wish.target.instance_id, wish.force, *times, case.address.holder or "")
+    wanted = FailoverRequest(
+        order_id, wish.target.instance_id, wish.force, *times, case.address.holder or ""
+    )
     if not _is_known(case, wanted):
         _refuse_order(wish, holder)
         _ask_ec2(arbiter, wish)
@@ -104,14 +115,14 @@ def order(
             return wish.answer_dry_run(does)
         try:
             after = _accept(arbiter, fields.verb, wish, wanted)
-        except StoreUnansweredError as error:
+        except StoreError as error:
             sentence = (
                 f"order {order_id} may or may not have been accepted ({error}); ask again with "
                 f"request_id {order_id}, which does it once at the most, or ask `status`"
             )
-            arbiter.telemetry.failed(sentence, cluster=case.snapshot.cluster_id)
+            arbiter.telemetry.failed(sentence, cluster=case.state.cluster_id)
             return {**wish.answer("unknown", sentence), "order": order_id}
-        case = Case(after, case.address, case.policy, case.now_ms)
+        case = RuleContext(after, case.address, case.policy, case.now_ms)
     elif wish.dry_run:
         return wish.answer("would-not-move", f"order {order_id} was given before")
     return {**wait(case, wanted, case.now_ms + wait_ms), "order": order_id, "to": wish.target.name}
@@ -119,10 +130,10 @@ def order(
 
 def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes back the order that stands for an address."""
-    fields = Request("cancel", payload)
+    fields = Payload("cancel", payload)
     meant, author = fields.name("order", "the order, by its request_id", ""), fields.author()
     case = _case(arbiter, fields)
-    standing, it = case.ordered.order, named(case.address)
+    standing, it = case.request_address.request, describe_address(case.address)
     if standing is None:
         raise RefusedError(f"no order stands for {it}; `history` says what became of the last one")
     if meant and meant != standing.id:
@@ -135,52 +146,60 @@ def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         by=fields.by,
         reason=reason + author,
     )
-    arbiter.follow(unless_lost(arbiter.write_order(case, None, "cancel", said + author, facts)))
+    arbiter.reconcile_after_command(
+        require_committed(arbiter.write_request(case, None, "cancel", said + author, facts))
+    )
     follows = "if Pacemaker is already moving the service, the address follows it"
     follows += " after `resume`" if case.is_paused else ""
     return {"outcome": "cancelled", "order": standing.id, "sentence": f"{said}; {follows}"}
 
 
-def move(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
+def move_ip(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Moves the address alone, for a service outside Pacemaker. The rules go on as ever."""
-    wish = _Wish.read(arbiter, Request("move", payload))
-    snapshot, target = wish.case.snapshot, wish.target
+    wish = _MoveRequest.read(arbiter, Payload("move", payload))
+    snapshot, target = wish.case.state, wish.target
     for address in wish.case.group:
-        _refuse_move(wish.case.of(address), wish)
+        _refuse_move(wish.case.for_address(address), wish)
     _ask_ec2(arbiter, wish)
     if wish.dry_run:
         return wish.answer_dry_run(f"EC2 would move {wish.route}")
     resources = [address.resource for address in wish.case.group]
     for resource in resources:
-        address, before = known_address(snapshot, resource), snapshot
+        address, before = find_address(snapshot, resource), snapshot
         # Another function may have begun to move it while the one before it was moved.
-        case = Case(snapshot, address, arbiter.policy, arbiter.clock())
+        case = RuleContext(snapshot, address, arbiter.policy, arbiter.clock())
         _refuse_move(case, wish)
         facts = replace(replace(wish, case=case).facts, reason=f"by hand{wish.author}")
-        sentence = f"{target.name} gets {named(address)} under term {address.term + 1}"
-        grant = Grant(BY_HAND, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts)
+        sentence = f"{target.name} gets {describe_address(address)} under term {address.term + 1}"
+        grant = Grant(
+            MANUAL_RULE, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts
+        )
         snapshot = arbiter.commit(snapshot, address, grant)
-        arbiter.announcer.send()
+        arbiter.notifier.flush()
         if snapshot is before:
-            raise OvertakenError(f"the state changed before {named(address)} was moved; ask again")
-    moved = [known_address(snapshot, resource) for resource in resources]
+            raise ConflictError(
+                f"the state changed before {describe_address(address)} was moved; ask again"
+            )
+    moved = [find_address(snapshot, resource) for resource in resources]
     is_done = all((a.holder, a.phase) == (target.instance_id, Phase.SETTLED) for a in moved)
-    where = "; ".join(narrating.where(snapshot, address) for address in moved)
+    where = "; ".join(narrating.describe_placement(snapshot, address) for address in moved)
     return wish.answer("moved" if is_done else "accepted", where)
 
 
-def _case(arbiter: Arbiter, fields: Request) -> Case:
+def _case(arbiter: Arbiter, fields: Payload) -> RuleContext:
     """Reads the last fields of a request, and the state of the address that they name."""
     resource = fields.resource()
-    snapshot = known_cluster(arbiter.store, fields)
-    return Case(snapshot, known_address(snapshot, resource), arbiter.policy, arbiter.clock())
+    snapshot = load_cluster(arbiter.store, fields)
+    return RuleContext(snapshot, find_address(snapshot, resource), arbiter.policy, arbiter.clock())
 
 
-def _accept(arbiter: Arbiter, action: str, wish: _Wish, wanted: Order) -> Snapshot:
+def _accept(
+    arbiter: Arbiter, action: str, wish: _MoveRequest, wanted: FailoverRequest
+) -> ClusterState:
     """Write a failover request, which replaces any pending request, and apply the rules."""
     facts = replace(wish.facts, request_id=wanted.id)
     text = f"order {wanted.id} is accepted: {wish.route}{', forced' if wanted.force else ''}"
-    if pending := wish.case.ordered.order:
+    if pending := wish.case.request_address.request:
         reason = f"{wanted.id} replaces it"
         text += f"; order {pending.id} ends: {reason}"
         facts = replace(
@@ -189,37 +208,41 @@ def _accept(arbiter: Arbiter, action: str, wish: _Wish, wanted: Order) -> Snapsh
             request_outcome=RequestOutcome.REPLACED,
             reason=reason + wish.author,
         )
-    written = arbiter.write_order(wish.case, wanted, action, text + wish.author, facts)
-    return arbiter.follow(unless_lost(written))
+    written = arbiter.write_request(wish.case, wanted, action, text + wish.author, facts)
+    return arbiter.reconcile_after_command(require_committed(written))
 
 
-def _is_known(case: Case, wanted: Order) -> bool:
+def _is_known(case: RuleContext, wanted: FailoverRequest) -> bool:
     """Whether this very order was given before; refuses another one under its id."""
-    marks = [mark for address in case.group for mark in address.ended_orders]
-    marks += [address.order.mark for address in case.group if address.order]
-    if wanted.mark not in marks and any(mark.startswith(id_mark(wanted.id)) for mark in marks):
+    marks = [mark for address in case.group for mark in address.ended_requests]
+    marks += [address.request.fingerprint for address in case.group if address.request]
+    if wanted.fingerprint not in marks and any(
+        mark.startswith(fingerprint_prefix(wanted.id)) for mark in marks
+    ):
         raise RefusedError(
-            f"request_id {wanted.id} was given to another order of {named(case.address)}: it only "
+            f"request_id {wanted.id} was given to another order of {describe_address(case.address)}: it only "
             "repeats the same target and force, so give this order an id of its own"
         )
-    return wanted.mark in marks
+    return wanted.fingerprint in marks
 
 
-def _refuse_order(wish: _Wish, holder: str) -> None:
+def _refuse_order(wish: _MoveRequest, holder: str) -> None:
     case, target = wish.case, wish.target
-    held_by = case.name(case.address.holder)
+    held_by = case.node_name(case.address.holder)
     if holder not in ("", held_by, case.address.holder):
-        raise RefusedError(f"{held_by} holds {named(case.address)}, not {holder}")
-    if orders.is_served(case, target) and case.ordered.order is None:
-        raise RefusedError(f"{target.name} holds {case.address.public_ip} already")
-    if why := orders.obstacle(case, target, force=True) or readiness.absent(case, target):
+        raise RefusedError(f"{held_by} holds {describe_address(case.address)}, not {holder}")
+    if orders.is_group_served_by(case, target) and case.request_address.request is None:
+        raise RefusedError(f"{target.name} holds {case.address.ip} already")
+    if why := orders.target_refusal_reason(
+        case, target, force=True
+    ) or readiness.unreachable_reason(case, target):
         way = "if the service runs there without Pacemaker, `move` brings the address"
         raise RefusedError(f"{target.name} {why}, so it cannot take over; {way}")
     # The ban for a refused start is ours, and the order ends it.
-    is_refused = any(target.instance_id in address.answers for address in case.group)
-    for each in () if wish.force else map(case.of, case.group):
-        stopped = None if is_refused else readiness.left_stopped(each, target)
-        if why := orders.obstacle(each, target, force=False) or stopped:
+    is_refused = any(target.instance_id in address.replies for address in case.group)
+    for each in () if wish.force else map(case.for_address, case.group):
+        stopped = None if is_refused else readiness.cannot_run_reason(each, target)
+        if why := orders.target_refusal_reason(each, target, force=False) or stopped:
             raise RefusedError(
                 f"{target.name} {why}",
                 RefusalCode.FORCE_REQUIRED,
@@ -227,26 +250,26 @@ def _refuse_order(wish: _Wish, holder: str) -> None:
             )
 
 
-def _refuse_move(case: Case, wish: _Wish) -> None:
-    target, it = wish.target, named(case.address)
-    for node in case.snapshot.own.values():
-        if node is not target and case.claims(node):
+def _refuse_move(case: RuleContext, wish: _MoveRequest) -> None:
+    target, it = wish.target, describe_address(case.address)
+    for node in case.state.verified_nodes.values():
+        if node is not target and case.is_claiming(node):
             raise RefusedError(f"{node.name} runs the service and would take {it} back: `failover`")
-    if case.address.order:
-        raise RefusedError(f"order {case.address.order.id} stands for {it}: `cancel` it first")
-    if case.is_moving_in_time:
+    if case.address.request:
+        raise RefusedError(f"order {case.address.request.id} stands for {it}: `cancel` it first")
+    if case.is_moving_before_deadline:
         raise RefusedError(f"{it} is being moved; ask again in some seconds")
-    if lacks := target.lacks(case.address.private_ip_index):
+    if lacks := target.interface_problem(case.address.private_ip_index):
         raise RefusedError(f"{it} cannot come to {target.name}, which {lacks}")
-    gone = claims.instance_goes(target)
-    why = f"is {gone}, says EC2" if gone else case.barred(target)
+    gone = claims.shutdown_state(target)
+    why = f"is {gone}, says EC2" if gone else case.unsuitable_reason(target)
     if why and not wish.force:
         raise RefusedError(
             f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint="`force` moves it all the same"
         )
 
 
-def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
+def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
     """Check with a dry run that EC2 would move each address of the group to the target.
 
     Operators force a failover when AWS has problems, so `force` proceeds if a dry run gets no
@@ -258,25 +281,30 @@ def _ask_ec2(arbiter: Arbiter, wish: _Wish) -> None:
     target = wish.target
     for address in wish.case.group:
         index = address.private_ip_index
-        code = f"it {lacks}" if (lacks := target.lacks(index)) and index is None else None
+        code = (
+            f"it {lacks}" if (lacks := target.interface_problem(index)) and index is None else None
+        )
         # Pacemaker may bring a missing private address along, which only a person can know.
         private_ip = target.private_ip(0 if lacks else index)
         is_out_of_time = wish.force and arbiter.clock() - wish.case.now_ms > FORCED_DRY_RUN_MS
         try:
             if not code and not is_out_of_time:
                 code = arbiter.floating_ips.dry_run(
-                    address.allocation_id, target.interface_id, private_ip, target.sole_instance
+                    address.allocation_id,
+                    target.interface_id,
+                    private_ip,
+                    target.instance_id_if_unambiguous,
                 )
-        except MoveFailedError as error:
+        except Ec2Error as error:
             if error.is_permanent:
                 code = error.code
             elif not wish.force:
                 raise RefusedError(
-                    f"EC2 gave no definite response to a dry run of moving {named(address)} to "
+                    f"EC2 gave no definite response to a dry run of moving {describe_address(address)} to "
                     f"{target.name}: {error.code}",
                     RefusalCode.DRY_RUN_INCONCLUSIVE,
                     hint="nothing was done. Try again, or use `force`",
                 ) from error
         if code:
-            said = f"EC2 would not move {named(address)} to {target.name}: {code}"
+            said = f"EC2 would not move {describe_address(address)} to {target.name}: {code}"
             raise RefusedError(f"{said}; nothing was done, `doctor` says more")

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from eip_contract.fields import NAME, TEXT, shown
+from eip_contract.fields import NAME_PATTERN, TEXT_PATTERN, format_untrusted
 
-from eip_arbiter.decision.snapshot import Address, Node, Snapshot
-from eip_arbiter.decision.words import harmless, quoted
-from eip_arbiter.ports import Committed, LostRace, Store, StoreUnansweredError
+from eip_arbiter.decision.snapshot import Address, ClusterState, Node
+from eip_arbiter.decision.words import quote_untrusted, sanitize
+from eip_arbiter.ports import Committed, Conflict, Store, StoreError
 
 A_NAME = "at most 64 letters, digits, dots, dashes and underscores"
 SOME_TEXT = "at most 120 printable ASCII characters"
@@ -62,12 +62,12 @@ class RefusedError(Exception):
         return response
 
 
-class OvertakenError(RefusedError):
+class ConflictError(RefusedError):
     """Somebody else's write came first, so nothing was done; asked again, the verb reads anew."""
 
 
 @dataclass
-class Request:
+class Payload:
     """The fields of a request for one verb. All that is wrong is collected, and said at once.
 
     A field is known once it was read, so no list of them can differ from what the verb reads. An
@@ -90,7 +90,7 @@ class Request:
 
     def name(self, name: str, says: str, default: str | None = None) -> str:
         """A name; `says` what of."""
-        return self._text(name, NAME, f"it names {says}", A_NAME, default)
+        return self._text(name, NAME_PATTERN, f"it names {says}", A_NAME, default)
 
     def names(self, name: str) -> list[str]:
         """A list of names, empty where it is left out."""
@@ -107,7 +107,7 @@ class Request:
     @property
     def by(self) -> str:
         """The operator's name for the history, or "". `said` validates the field."""
-        return harmless(str(self.payload.get("by", "")))
+        return sanitize(str(self.payload.get("by", "")))
 
     def author(self) -> str:
         """Who asks and why, as the history's line ends; empty if neither is said."""
@@ -116,9 +116,11 @@ class Request:
 
     def said(self) -> str:
         """Who asks and why; empty if neither is said."""
-        by = self._text("by", TEXT, "it names who asks", SOME_TEXT, "")
-        reason = self._text("reason", TEXT, "it says why", SOME_TEXT, "")
-        return ": ".join(filter(None, (by and f"by {harmless(by)}", reason and quoted(reason))))
+        by = self._text("by", TEXT_PATTERN, "it names who asks", SOME_TEXT, "")
+        reason = self._text("reason", TEXT_PATTERN, "it says why", SOME_TEXT, "")
+        return ": ".join(
+            filter(None, (by and f"by {sanitize(by)}", reason and quote_untrusted(reason)))
+        )
 
     def key(self, name: str) -> str:
         """The key of a problem."""
@@ -149,7 +151,7 @@ class Request:
         """
         unknown = sorted(self.payload.keys() - self._known - {DASHBOARDS_OWN})
         if unknown:
-            names = ", ".join(shown(name) for name in unknown[:MOST_SHOWN])
+            names = ", ".join(format_untrusted(name) for name in unknown[:MOST_SHOWN])
             more = len(unknown) - MOST_SHOWN
             names += f" and {more} more" if more > 0 else ""
             knows = ", ".join(sorted(self._known - {"verb"}))
@@ -169,19 +171,21 @@ class Request:
         return ""
 
     def _is_wrong(self, name: str, means: str) -> None:
-        what = f"is {shown(self.payload[name])}" if name in self.payload else "is missing"
+        what = (
+            f"is {format_untrusted(self.payload[name])}" if name in self.payload else "is missing"
+        )
         self.wrong(f"{name} {what}: {means}")
 
 
-def known_cluster(store: Store, fields: Request) -> Snapshot:
+def load_cluster(store: Store, fields: Payload) -> ClusterState:
     """The state of the cluster that a request names; all its other fields were read before."""
     cluster = fields.name("cluster", "the cluster")
     fields.complete()
     try:
         snapshot = store.read(cluster)
-    except StoreUnansweredError as error:
+    except StoreError as error:
         raise RefusedError(f"nothing was done, the state cannot be read: {error}") from error
-    if snapshot is None or (snapshot.is_blank and fields.verb != "history"):
+    if snapshot is None or (snapshot.is_empty and fields.verb != "history"):
         raise RefusedError(
             f"no cluster {cluster!r} is known: none of its nodes has reported",
             RefusalCode.UNKNOWN_CLUSTER,
@@ -189,7 +193,7 @@ def known_cluster(store: Store, fields: Request) -> Snapshot:
     return snapshot
 
 
-def known_address(snapshot: Snapshot, resource: str) -> Address:
+def find_address(snapshot: ClusterState, resource: str) -> Address:
     """The address of a resource; of the only one where none is named, else of `eip`.
 
     Raises:
@@ -203,9 +207,9 @@ def known_address(snapshot: Snapshot, resource: str) -> Address:
     return known[resource]
 
 
-def known_node(snapshot: Snapshot, name: str) -> Node:
+def find_node(snapshot: ClusterState, name: str) -> Node:
     """The node of a Pacemaker name or instance id."""
-    named = snapshot.nodes_named(name)
+    named = snapshot.find_nodes(name)
     if not named:
         raise RefusedError(f"{snapshot.cluster_id} has no node {name!r}")
     if len(named) > 1:
@@ -217,7 +221,7 @@ def known_node(snapshot: Snapshot, name: str) -> Node:
     return named[0]
 
 
-def unless_lost(outcome: Committed | LostRace) -> Snapshot:
+def require_committed(outcome: Committed | Conflict) -> ClusterState:
     """The state after a write; refuses where somebody else wrote first.
 
     Raises:
@@ -225,7 +229,7 @@ def unless_lost(outcome: Committed | LostRace) -> Snapshot:
         StoreUnansweredError: nobody can tell any more whether it was written.
     """
     if isinstance(outcome, Committed):
-        return outcome.snapshot
-    if outcome.unsure:
-        raise StoreUnansweredError("DynamoDB's first answer was lost, and others wrote since")
-    raise OvertakenError("the state changed meanwhile and nothing was done; ask again")
+        return outcome.state
+    if outcome.may_have_committed:
+        raise StoreError("DynamoDB's first answer was lost, and others wrote since")
+    raise ConflictError("the state changed meanwhile and nothing was done; ask again")

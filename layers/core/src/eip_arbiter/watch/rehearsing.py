@@ -10,98 +10,104 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from eip_contract.answer import DENIED
+from eip_contract.answer import EC2_DENIED
 
 from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.case import Case
-from eip_arbiter.decision.outcome import Note
+from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision.outcome import Update
 from eip_arbiter.decision.snapshot import Address, Node
 from eip_arbiter.fleet import readiness
-from eip_arbiter.looks import Ec2Word, Preflight
-from eip_arbiter.ports import MoveFailedError, Surveyed
-from eip_arbiter.watch.comparing import elsewhere
+from eip_arbiter.looks import Ec2Findings, Ec2Reader
+from eip_arbiter.ports import Ec2Error, TagScan
+from eip_arbiter.watch.comparing import describe_wrong_location
 
-PER_MINUTE = 60
+DRY_RUNS_PER_MINUTE = 60
 """One a second: a fifth of what the bucket gets back."""
 
 
-def _dry_run(ec2: Preflight, address: Address, node: Node) -> str | None:
+def _dry_run(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
     private_ip = node.private_ip(address.private_ip_index)
-    return ec2.dry_run(address.allocation_id, node.interface_id, private_ip, node.sole_instance)
+    return ec2.dry_run(
+        address.allocation_id, node.interface_id, private_ip, node.instance_id_if_unambiguous
+    )
 
 
-def find_accepted_node(case: Case, ec2: Preflight) -> str | None:
+def find_accepted_node(case: RuleContext, ec2: Ec2Reader) -> str | None:
     """Return a node that EC2 denied earlier and would accept now, while it still denies the holder.
 
     A dry run that also accepts the holder does not see the reason, and proves nothing.
     """
-    address, nodes = case.address, case.snapshot.nodes
-    denied = [i for i, answer in address.answers.items() if answer.reason == DENIED and i in nodes]
+    address, nodes = case.address, case.state.nodes
+    denied = [
+        i for i, answer in address.replies.items() if answer.reason == EC2_DENIED and i in nodes
+    ]
     if not (denied and address.is_denied and case.holder):
         return None
     try:
         if not _dry_run(ec2, address, case.holder):
             return None
         return next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
-    except MoveFailedError:
+    except Ec2Error:
         return None  # The dry runs were inconclusive. The next check repeats them.
 
 
-def lift_denial(arbiter: Arbiter, case: Case, instance_id: str) -> None:
+def lift_denial(arbiter: Arbiter, case: RuleContext, instance_id: str) -> None:
     """Allow a node that EC2 denied earlier to claim the address again.
 
     The denied move is retried every 2 s, and each retry changes the state. The state is therefore
     read again, because a commit on the state from before the dry runs would often fail.
     """
-    state = arbiter.store.read(case.snapshot.cluster_id)
+    state = arbiter.store.read(case.state.cluster_id)
     address = state.addresses.get(case.address.resource) if state else None
     if state is None or address is None or address.term != case.address.term:
         return
-    answers = {i: answer for i, answer in address.answers.items() if i != instance_id}
-    message = f"EC2 would move {address.public_ip} to {case.name(instance_id)} now"
-    arbiter.commit(state, address, Note("R031", message, (), answers, address.order))
+    answers = {i: answer for i, answer in address.replies.items() if i != instance_id}
+    message = f"EC2 would move {address.ip} to {case.node_name(instance_id)} now"
+    arbiter.commit(state, address, Update("R031", message, (), answers, address.request))
 
 
 @dataclass
-class Rehearsals:
+class DryRunBudget:
     """Those of one minute, or of one `doctor`: so many are `left`, and only while `has_time`.
 
     The first one that EC2 throttles or does not answer is the last; `trouble` says why.
     """
 
-    ec2: Preflight
-    left: int = PER_MINUTE
+    ec2: Ec2Reader
+    remaining: int = DRY_RUNS_PER_MINUTE
     has_time: Callable[[], bool] = lambda: True
-    trouble: str = ""
+    error_code: str = ""
 
-    def look(self, case: Case, found: Surveyed, before: Ec2Word | None) -> Ec2Word | None:
+    def check_address(
+        self, case: RuleContext, found: TagScan, before: Ec2Findings | None
+    ) -> Ec2Findings | None:
         """What EC2 has against an address, if anything. A refusal stands until the next try."""
-        address, places = case.address, found.of(case.snapshot).places
-        standbys = readiness.standbys(case)
-        nodes = [node for node in standbys if not readiness.unfit(case, node)]
+        address, places = case.address, found.for_cluster(case.state).associations
+        standbys = readiness.list_standby_nodes(case)
+        nodes = [node for node in standbys if not readiness.not_ready_reason(case, node)]
         # Only a dry run tells why EC2 refuses a move.
         nodes += [case.holder] if case.holder and address.is_denied else []
-        before = before or Ec2Word()
-        known = {n.instance_id: before.refusals.get(n.instance_id) for n in standbys}
+        before = before or Ec2Findings()
+        known = {n.instance_id: before.dry_run_errors.get(n.instance_id) for n in standbys}
         codes = self._ask(address, nodes)
-        word = Ec2Word(
-            elsewhere=elsewhere(case, places),
-            untagged=address.allocation_id not in places,
-            untold=found.untold.get(address.kind, ""),
-            refusals={node: code for node, code in (known | codes).items() if code},
+        word = Ec2Findings(
+            wrong_location=describe_wrong_location(case, places),
+            is_untagged=address.allocation_id not in places,
+            describe_error=found.describe_errors.get(address.kind, ""),
+            dry_run_errors={node: code for node, code in (known | codes).items() if code},
         )
-        return None if word == Ec2Word() else replace(word, at_ms=case.now_ms)
+        return None if word == Ec2Findings() else replace(word, at_ms=case.now_ms)
 
     def _ask(self, address: Address, nodes: list[Node]) -> dict[str, str | None]:
         codes = {}
         calls = len(address.allocation_id.split(","))  # an Elastic IP, or each route table
-        for node in nodes if self.left >= len(nodes) * calls else ():
-            self.left -= calls
+        for node in nodes if self.remaining >= len(nodes) * calls else ():
+            self.remaining -= calls
             try:
                 if not self.has_time():
-                    raise MoveFailedError("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
+                    raise Ec2Error("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
                 codes[node.instance_id] = _dry_run(self.ec2, address, node)
-            except MoveFailedError as inconclusive:
-                self.left, self.trouble = 0, inconclusive.code
+            except Ec2Error as inconclusive:
+                self.remaining, self.error_code = 0, inconclusive.code
                 break
         return codes

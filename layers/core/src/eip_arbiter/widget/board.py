@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from eip_contract.fields import NAME
+from eip_contract.fields import NAME_PATTERN
 
-from eip_arbiter.fleet.clusters import Cluster, FleetReader, Judge
-from eip_arbiter.ports import StoreUnansweredError
+from eip_arbiter.fleet.clusters import ClusterHealth, FleetReader, HealthChecker
+from eip_arbiter.ports import StoreError
 from eip_arbiter.widget.buttons import Buttons
 from eip_arbiter.widget.cluster_page import cluster_page
 from eip_arbiter.widget.markup import Element, element
@@ -32,23 +32,23 @@ function, and on the operate function for the buttons.
 """
 
 
-class Zones(Protocol):
+class ZoneReader(Protocol):
     """Where nodes are."""
 
-    def of(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
+    def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
         """The Availability Zone of each instance, as far as EC2 tells."""
 
 
 @dataclass(frozen=True)
-class Board:
+class Dashboard:
     """What the widget reads from; `operate_arn` is the function that its buttons call."""
 
     reader: FleetReader
-    zones: Zones
-    judge: Judge
-    operate_arn: str
+    zones: ZoneReader
+    checker: HealthChecker
+    api_arn: str
 
-    def show(self, event: Mapping[str, Any], widget_arn: str) -> str:
+    def render(self, event: Mapping[str, Any], widget_arn: str) -> str:
         """The HTML for a dashboard's request, or the description that its editor asks for.
 
         Args:
@@ -59,10 +59,10 @@ class Board:
             return DESCRIPTION
         context = event.get("widgetContext")
         context = context if isinstance(context, dict) else {}
-        buttons = Buttons(self.operate_arn, widget_arn, self.judge.clock())
+        buttons = Buttons(self.api_arn, widget_arn, self.checker.clock())
         try:
             parts = self._page(_wanted(event, context), buttons)
-        except StoreUnansweredError as error:
+        except StoreError as error:
             parts = [
                 element("h2", "The state of the clusters cannot be read"),
                 element("p", f"{error}", class_="bad"),
@@ -73,22 +73,22 @@ class Board:
 
     def _page(self, wanted: str, buttons: Buttons) -> list[Element]:
         if wanted:
-            (read,) = self.reader.read([wanted])
+            (read,) = self.reader.read_clusters([wanted])
             # CloudWatch sends the fields of a widget along when it refreshes it: the page stays.
             shown = element("input", type="hidden", name="shown", value=wanted)
             back = element("nav", buttons.page("← All clusters"))
-            return [back, *self._cluster(self.judge.of(read), buttons), shown]
-        fleet = self.judge.fleet(self.reader)
+            return [back, *self._cluster(self.checker.check_record(read), buttons), shown]
+        fleet = self.checker.check_fleet(self.reader)
         # A table of one line would only be in the way.
-        is_only = len(fleet.clusters) == 1 and not fleet.unread
+        is_only = len(fleet.clusters) == 1 and not fleet.unread_count
         return self._cluster(fleet.clusters[0], buttons) if is_only else overview(fleet, buttons)
 
-    def _cluster(self, cluster: Cluster, buttons: Buttons) -> list[Element]:
-        if cluster.snapshot is None:
+    def _cluster(self, cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
+        if cluster.state is None:
             return cluster_page(cluster, buttons, {}, (), {})
-        zones = self.zones.of(sorted(cluster.snapshot.nodes))
-        lines = self.reader.newest(cluster.cluster_id, LINES)
-        return cluster_page(cluster, buttons, zones, lines, self.reader.outside())
+        zones = self.zones.get_zones(sorted(cluster.state.nodes))
+        lines = self.reader.read_history(cluster.cluster_id, LINES)
+        return cluster_page(cluster, buttons, zones, lines, self.reader.read_probe_results())
 
 
 def _wanted(event: Mapping[str, Any], context: Mapping[str, Any]) -> str:
@@ -102,4 +102,4 @@ def _wanted(event: Mapping[str, Any], context: Mapping[str, Any]) -> str:
         forms = context.get("forms")
         fields = forms.get("all") if isinstance(forms, dict) else None
         named = fields.get("shown") if isinstance(fields, dict) else None
-    return named if isinstance(named, str) and NAME.match(named) else ""
+    return named if isinstance(named, str) and NAME_PATTERN.match(named) else ""

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.snapshot import Node
 from eip_arbiter.problem import Problem
 from eip_arbiter.widget.markup import Element, element
@@ -45,7 +45,7 @@ _VERBS = {
 class Buttons:
     """The buttons of one page, as of `now_ms`."""
 
-    operate_arn: str
+    api_arn: str
     widget_arn: str
     now_ms: int
 
@@ -55,16 +55,16 @@ class Buttons:
 
     def cure(self, problem: Problem) -> list[Element]:
         """What ends a problem, where a button can; and for one that is told, its silence."""
-        asked = [problem.request] if problem.request["verb"] in _VERBS else []
+        asked = [problem.remediation] if problem.remediation["verb"] in _VERBS else []
         if problem.kind not in ("pause", "order", "unreadable") and not problem.silenced_until_ms:
             asked.append({"verb": "silence", "problem": problem.key, "minutes": 24 * 60})
-        return [self.verb(problem.cluster, request, problem.sentence) for request in asked]
+        return [self.verb(problem.cluster, request, problem.message) for request in asked]
 
-    def switch(self, case: Case, target: Node, name: str, now: str) -> Element:
+    def switch(self, case: RuleContext, target: Node, name: str, now: str) -> Element:
         """Sends the service to a node, unless it has left the holder that the page shows."""
-        ends = {"holder": case.name(case.address.holder), "target": target.instance_id}
+        ends = {"holder": case.node_name(case.address.holder), "target": target.instance_id}
         request = {"verb": "switchover", "resource": case.address.resource, **ends}
-        return self.verb(case.snapshot.cluster_id, request, now, name)
+        return self.verb(case.state.cluster_id, request, now, name)
 
     def verb(self, cluster: str, request: Mapping[str, Any], now: str, name: str = "") -> Element:
         """Calls the operate function after a question, which says what is true `now`."""
@@ -76,7 +76,7 @@ class Buttons:
             payload |= {"request_id": once, "wait_seconds": 0}
         asks = {"display": "popup", "confirmation": f"{label}? {now} {does}"}
         look = "main" if "target" in request else ""
-        return _button(label, look, payload, **asks, endpoint=self.operate_arn)
+        return _button(label, look, payload, **asks, endpoint=self.api_arn)
 
 
 def _button(label: str, look: str, payload: Mapping[str, Any], **how: str) -> Element:

@@ -9,12 +9,12 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import pairwise
 
-from eip_arbiter.decision.case import Case
+from eip_arbiter.decision.case import RuleContext
 from eip_arbiter.decision.snapshot import Node
-from eip_arbiter.decision.words import listed
-from eip_arbiter.fleet.clusters import Cluster
-from eip_arbiter.fleet.problems import Served
-from eip_arbiter.fleet.readiness import absent
+from eip_arbiter.decision.words import join_names
+from eip_arbiter.fleet.clusters import ClusterHealth
+from eip_arbiter.fleet.problems import AddressHealth
+from eip_arbiter.fleet.readiness import unreachable_reason
 from eip_arbiter.widget.markup import Element, element
 from eip_arbiter.widget.style import TONES
 
@@ -42,37 +42,37 @@ def labels(nodes: Collection[Node]) -> dict[str, str]:
     return found
 
 
-def does(served: Served, node: Node) -> str:
+def does(served: AddressHealth, node: Node) -> str:
     """What a node last said of the resource of an address."""
-    if absent(served.case, node):
+    if unreachable_reason(served.context, node):
         return "not reporting"
-    state = _DOES.get(served.case.state_on(node), "cannot tell of")
-    return f"{state} {served.case.address.resource}"
+    state = _DOES.get(served.context.resource_state(node), "cannot tell of")
+    return f"{state} {served.context.address.resource}"
 
 
-def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -> Element:
+def picture(cluster: ClusterHealth, nodes: Sequence[Node], zones: Mapping[str, str]) -> Element:
     """The nodes side by side, each with the addresses that it has above it."""
     called, first = labels(nodes), cluster.addresses[0]
     held = [
-        [a.case.address.public_ip for a in cluster.addresses if a.case.location is n] for n in nodes
+        [a.context.address.ip for a in cluster.addresses if a.context.location is n] for n in nodes
     ]
     top, parts, said = STEP * max(map(len, held), default=0) + 2, list[Element](), list[str]()
     for at, (node, addresses) in enumerate(zip(nodes, held, strict=True)):
         left = 2 + at * (WIDTH + GAP)
         zone, tone = zones.get(node.instance_id, ""), _tone(cluster, node)
         parts += [
-            _box(left, top, HEIGHT, 6, f"node {tone}"),
+            _rectangle(left, top, HEIGHT, 6, f"node {tone}"),
             _text(called[node.instance_id], left + 10, top + 25, "name"),
             _text(does(first, node), left + 10, top + 47, f"t-{tone}"),
             _text(zone or "zone unknown", left + 10, top + 69, "t-dim"),
         ]
         for number, address in enumerate(addresses, 1):
-            parts.append(_box(left, top - STEP * number, PILL, PILL // 2, "pill"))
+            parts.append(_rectangle(left, top - STEP * number, PILL, PILL // 2, "pill"))
             parts.append(_text(address, left + WIDTH // 2, top - STEP * number + 19, "on"))
-        has = f", and has {listed(addresses)}" if addresses else ""
+        has = f", and has {join_names(addresses)}" if addresses else ""
         said.append(f"{node.name}{f' in {zone}' if zone else ''}: {does(first, node)}{has}.")
     for at, (a, b) in enumerate(pairwise(nodes), 1):
-        link, right, y = _link(first.case, a, b), 2 + at * (WIDTH + GAP), top + HEIGHT // 2
+        link, right, y = _link(first.context, a, b), 2 + at * (WIDTH + GAP), top + HEIGHT // 2
         parts.append(element("path", class_=link, d=f"M{right - GAP} {y}H{right}"))
         parts += [_text("✕", right - GAP // 2 - 5, y - 6, "t-bad")] if link == "cut" else []
         said.append(f"{a.name} and {b.name} {_LINKS[link]}.")
@@ -82,22 +82,28 @@ def picture(cluster: Cluster, nodes: Sequence[Node], zones: Mapping[str, str]) -
     return element("svg", element("title", " ".join(said)), *parts, role="img", **size)
 
 
-def _tone(cluster: Cluster, node: Node) -> str:
-    own = [problem.severity for problem in cluster.problems if problem.about == node.instance_id]
+def _tone(cluster: ClusterHealth, node: Node) -> str:
+    own = [problem.severity for problem in cluster.problems if problem.subject == node.instance_id]
     held = [
-        "down" if each.outage else "ok" for each in cluster.addresses if each.case.location is node
+        "down" if each.outage else "ok"
+        for each in cluster.addresses
+        if each.context.location is node
     ]
     return TONES[min([*own, *held] or ["note"], key=list(TONES).index)]
 
 
-def _link(case: Case, a: Node, b: Node) -> str:
-    heard = [(n.report, other) for n, other in ((a, b), (b, a)) if n.report and not absent(case, n)]
+def _link(case: RuleContext, a: Node, b: Node) -> str:
+    heard = [
+        (n.report, other)
+        for n, other in ((a, b), (b, a))
+        if n.report and not unreachable_reason(case, n)
+    ]
     if any(other.name not in said.members or other.name in said.suspects for said, other in heard):
         return "cut"
     return "sees" if heard[1:] else "lost"
 
 
-def _box(x: int, y: int, height: int, corner: int, class_: str) -> Element:
+def _rectangle(x: int, y: int, height: int, corner: int, class_: str) -> Element:
     size = {"width": f"{WIDTH}", "height": f"{height}", "rx": f"{corner}"}
     return element("rect", class_=class_, x=f"{x}", y=f"{y}", **size)
 
