@@ -92,10 +92,10 @@ lint: $(VENV)/.dev ## Check style, types, imports and the template
 	$(VENV)/bin/mypy layers/contract/src layers/core/src layers/vendor node_agent/src cli/src lab tests bench spec acceptance release
 	MYPYPATH=node_agent/packaging $(VENV)/bin/mypy node_agent/packaging/*.py
 	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
-	$(VENV)/bin/mypy functions/arbitrate/handler.py
-	$(VENV)/bin/mypy functions/operate/handler.py
-	$(VENV)/bin/mypy functions/watch/handler.py
-	$(VENV)/bin/mypy functions/widget/handler.py
+	$(VENV)/bin/mypy functions/arbitration/handler.py
+	$(VENV)/bin/mypy functions/api/handler.py
+	$(VENV)/bin/mypy functions/reconciler/handler.py
+	$(VENV)/bin/mypy functions/dashboard/handler.py
 	$(VENV)/bin/mypy examples/probe/function/handler.py
 	PYTHONPATH=$(PYTHONPATH_ALL) $(VENV)/bin/lint-imports
 	$(PY) -m lab.embedded.translate template.yaml > $(VENV)/translated.json

@@ -213,7 +213,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      CodeUri: functions/arbitrate
+      CodeUri: functions/arbitration
       Description: Node reports in, at most one move of each address out
       Role: !GetAtt ArbitrateRole.Arn
       LoggingConfig: {LogGroup: !Ref ArbitrateLogs}
@@ -245,7 +245,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      CodeUri: functions/arbitrate
+      CodeUri: functions/arbitration
       Description: Arbitrate for what is urgent - calls by nodes, and EC2's state changes
       # The same code makes the same calls, and writes the same log.
       Role: !GetAtt ArbitrateRole.Arn
@@ -281,7 +281,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      CodeUri: functions/watch
+      CodeUri: functions/reconciler
       Description: Each minute, finds the problems of each cluster and tells people when one begins or ends
       Role: !GetAtt WatchRole.Arn
       MemorySize: !Ref WatchMemory
@@ -302,7 +302,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      CodeUri: functions/operate
+      CodeUri: functions/api
       Description: "The operator's manual invoke: a verb in, an answer in words out"
       Role: !GetAtt OperateRole.Arn
       Timeout: 25  # it waits up to 15 s for the outcome of an order
@@ -313,7 +313,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      CodeUri: functions/widget
+      CodeUri: functions/dashboard
       Description: The dashboard's custom widget
       Role: !GetAtt WidgetRole.Arn
       MemorySize: 1769  # as Operate

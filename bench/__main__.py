@@ -101,7 +101,7 @@ def handler_start() -> str:
     for name, value in function["Environment"]["Variables"].items():
         if isinstance(value, dict) and value.get("Ref") in defaults:
             variables[name] = defaults[value["Ref"]]
-    folder = str(ROOT / "functions" / "arbitrate")
+    folder = str(ROOT / "functions" / "arbitration")
     return (
         f"{_SETTINGS}\nos.environ.update({variables!r})\nsys.path.insert(0, {folder!r})\n"
         "import handler"

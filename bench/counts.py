@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import builders
-from eip_arbiter.aws import url_answer
+from eip_arbiter.aws import codec
 
 from bench.scale import watch
 
@@ -20,7 +20,7 @@ def counts() -> dict[str, int]:
     return {
         "a calm report, bytes": len(json.dumps(report, separators=(",", ":"))),
         "the answer to it by the function's URL, bytes": len(
-            url_answer.build_state_response(snapshot)["body"]
+            codec.build_state_response(snapshot)["body"]
         ),
         **{f"{name} of a look at {CLUSTERS:,} clusters": calls[name] for name in sorted(calls)},
     }

@@ -9,10 +9,9 @@ from dataclasses import replace
 from typing import Any
 
 import builders
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.intake import ReportLimiter
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.snapshot import ClusterState
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.ratelimit import ReportLimiter
+from eip_arbiter.decision.models import ClusterState, LastReport
 from eip_arbiter.ports import Committed, Conflict
 from eip_contract.envelope import build_event_source, parse_envelope
 from eip_contract.report import DETAIL_TYPE, NodeReport

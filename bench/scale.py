@@ -12,14 +12,14 @@ from typing import Any
 import boto3
 import builders
 from botocore.parsers import create_parser
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.aws import state_item as shape
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.snapshot import Node
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.aws import codec as shape
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.decision.models import Node
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
-from eip_arbiter.watch.watching import Reconciler
-from eip_contract.state_item import to_attribute
+from eip_arbiter.reconciler.loop import Reconciler
+from eip_contract.state import to_attribute
 from moto import mock_aws
 from silent import Silent
 

@@ -9,11 +9,16 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.outcome import Decision
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, ClusterState, InstanceStateEvent, Node
-from eip_contract.answer import SPLIT_BRAIN, Reply
+from eip_arbiter.decision.models import (
+    Address,
+    ClusterState,
+    Decision,
+    InstanceStateEvent,
+    LastReport,
+    Node,
+    Policy,
+)
+from eip_contract.reply import SPLIT_BRAIN, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 
 NOW = 1_795_352_400_000

@@ -1,6 +1,6 @@
 """For tests that do not listen to the bus."""
 
-from eip_arbiter.arbitrate.announcing import Notification
+from eip_arbiter.arbitration.notifications import Notification
 
 
 class Silent:

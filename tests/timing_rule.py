@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from eip_agent.doctor.resources import LEAST_START_TIMEOUT_SECONDS
-from eip_arbiter.decision.policy import Policy
+from eip_arbiter.decision.models import Policy
 
 START_RESERVE_MS = 2_000
 """What a refused start leaves of its timeout: the resource agent's `START_RESERVE_SECONDS`."""

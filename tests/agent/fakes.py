@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.envelope import parse_envelope
 from eip_contract.report import parse_report
-from eip_contract.state_item import CHECK_SORT_KEY, FINDINGS, to_attribute
+from eip_contract.state import CHECK_SORT_KEY, FINDINGS, to_attribute
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping

@@ -14,7 +14,7 @@ from agent.fakes import PUBLIC_IP, FakeNode, wait_until
 from agent.starts import in_background
 from eip_agent.doctor.break_glass import advise
 from eip_agent.remember.last_known import LastKnown
-from eip_contract.state_item import NO_PRIVATE_IP
+from eip_contract.state import NO_PRIVATE_IP
 
 pytestmark = pytest.mark.long
 

@@ -30,7 +30,7 @@ from eip_agent.calls.exchange import Exchange
 from eip_agent.observe import corosync
 from eip_agent.observe.corosync import LibraryLinks, nobody_listens
 from eip_agent.observe.metadata import Keyring, MetadataService
-from eip_contract.document import parse_json_object
+from eip_contract.validation import parse_json_object
 from needs import needed
 
 pytestmark = pytest.mark.long

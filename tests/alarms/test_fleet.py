@@ -14,10 +14,10 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.arbitrate.announcing import ADDRESS_MOVED, Notification
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
+from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, Notification
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.watch.watching import Reconciler
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.reconciler.loop import Reconciler
 
 from alarms.receivers import delivered
 from alarms.troubles import IN_A_PAUSE, KINDS, Trouble, by_minute, drawn, wrong

@@ -7,9 +7,9 @@ import re
 from pathlib import Path
 
 import pytest
-from eip_arbiter.aws.announcer import format_email
-from eip_arbiter.problem import RUNBOOK_SECTIONS
-from eip_arbiter.settings import read_settings
+from eip_arbiter.aws.notifier import format_email
+from eip_arbiter.config import read_settings
+from eip_arbiter.health.models import RUNBOOK_SECTIONS
 from template.translated import EVENTS, SECTIONS
 
 from alarms.receivers import ROOT, SAMPLES, delivered

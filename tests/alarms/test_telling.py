@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 from builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, snapshot, standing_by
-from eip_arbiter.arbitrate.announcing import PROBLEM_OPENED, Notification
-from eip_arbiter.decision.snapshot import FailoverRequest, Node
-from eip_arbiter.fleet.clusters import HealthChecker
-from eip_arbiter.looks import CheckResult
-from eip_arbiter.watch.telling import update_alerts
+from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, Notification
+from eip_arbiter.decision.models import FailoverRequest, Node
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.problems import HealthChecker
+from eip_arbiter.reconciler.alerts import update_alerts
 
 from alarms.troubles import IN_A_PAUSE, KINDS, Said, by_minute, drawn, wrong
 

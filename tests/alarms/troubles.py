@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 Said = Mapping[str, Any] | None
 """How a node's report differs from a calm one; None for silence."""

@@ -11,7 +11,7 @@ import pytest
 from cli.conftest import Run
 from core.conftest import NewCluster
 from core.harness import Cluster
-from eip_arbiter_cli import tables
+from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
 
 from lab.embedded.cloud import EmbeddedAws
@@ -85,7 +85,7 @@ class TestLooking:
     ) -> None:
         answer = web.operate("status")
         answer["nodes"][0]["silent"] = True
-        tables.show(tables.status(answer))
+        output.show(output.status(answer))
         n1, n2 = capsys.readouterr().out.splitlines()[-2:]
         assert "unknown, last online" in n1
         assert "eip unknown, last started" in n1
@@ -262,7 +262,7 @@ class TestErrors:
         assert run("dashboard", "--stack", "eip-arbiter").status == 0
         wrong = run("--stack", "other", "dashboard")
         assert (wrong.status, "no stack other in eu-central-1" in wrong.err) == (2, True)
-        shell.setattr("eip_arbiter_cli.remote.DEFAULT_STACK", "renamed")
+        shell.setattr("eip_arbiter_cli.client.DEFAULT_STACK", "renamed")
         assert run("dashboard").status == 0
 
     def test_a_name_is_asked_for_where_several_clusters_are_known(

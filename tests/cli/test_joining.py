@@ -21,9 +21,10 @@ from cli.conftest import Run
 from core.conftest import NewCluster, moving_routes
 from core.harness import Cluster
 from core.watch.watched import CALM, Watched
-from eip_arbiter.arbitrate.announcing import PROBLEM_OPENED, PROBLEM_RESOLVED
-from eip_arbiter_cli import carried, installing, ways
-from eip_arbiter_cli.exits import Exit
+from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
+from eip_arbiter_cli import account as ways
+from eip_arbiter_cli import installer
+from eip_arbiter_cli.client import Exit
 
 from lab.embedded.buckets import Bucket
 from lab.embedded.cloud import EmbeddedAws
@@ -41,8 +42,8 @@ WRITES = ("Create", "Delete", "Modify", "Attach", "Detach", "Associate", "Disass
 def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: EmbeddedAws) -> None:
     """It says where it lies and what it would set; test_way_in.py has the real one."""
     script = 'echo "$0 $(stat -c %a "$(dirname "$0")") {}"\n'
-    monkeypatch.setattr(carried, "installer", lambda s: script.format(sorted(s.items())).encode())
-    monkeypatch.setattr(installing, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(installer, "installer", lambda s: script.format(sorted(s.items())).encode())
+    monkeypatch.setattr(installer, "POLL_SECONDS", 0.01)
     # The arbiter that moves routes is in this process: see `moving_routes`.
     monkeypatch.setitem(aws.stack.parameters, "OverlayAddresses", "yes")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
@@ -394,7 +395,7 @@ def test_the_line_runs_only_the_file_that_was_meant_and_ends(run: Run, web: Clus
 def test_at_aws_the_link_is_regional_and_has_ipv6(
     run: Run, web: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real = installing.Account.call  # type: ignore[attr-defined]
+    real = installer.Account.call  # type: ignore[attr-defined]
 
     def call(account: Any, service: str, operation: str, **asked: Any) -> Any:
         if operation == "get_object":  # the last call: the link is signed without one
@@ -498,7 +499,7 @@ def test_systems_manager_installs_where_it_can(
     ran = run(*whole(web))
     assert (ran.status, spared) == (Exit.PROBLEMS, [])
     assert "  | no space\n" in ran.err
-    monkeypatch.setattr(installing, "NODE_SECONDS", 0.1)
+    monkeypatch.setattr(installer, "NODE_SECONDS", 0.1)
     shells[n1] = lambda _: shell("sleep 5")
     assert run(*whole(web)).status == Exit.TIMEOUT
     web.aws.faults.set("error", operation="SendCommand", code="AccessDeniedException", status=400)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import click
 import pytest
+from eip_arbiter_cli.client import MEANINGS
 from eip_arbiter_cli.commands import cli
-from eip_arbiter_cli.exits import MEANINGS
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "command.md").read_text()

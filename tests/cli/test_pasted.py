@@ -19,7 +19,7 @@ from alarms.receivers import ROOT, delivered
 from cli.conftest import Run
 from core.harness import Cluster
 from core.watch.watched import Watched
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.mailbox import Mailbox

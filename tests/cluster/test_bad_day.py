@@ -6,8 +6,8 @@ import os
 import time
 
 import pytest
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.wrong_moves import false_positive_grace_ms
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.decision.liveness import false_positive_grace_ms
 
 from lab.real_site import real_site
 from lab.scenes import Scenes

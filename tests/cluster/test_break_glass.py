@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 from docs.pages import ON_A_NODE, blocks, plain_commands
-from eip_contract.state_item import read_status
+from eip_contract.state import read_status
 from needs import needed
 
 from lab.cluster.real import RealCluster

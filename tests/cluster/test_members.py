@@ -6,8 +6,8 @@ import os
 from collections.abc import Iterator
 
 import pytest
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.membership import Membership
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.decision.models import Membership
 
 from lab.real_site import Place, install, real_cluster
 from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS

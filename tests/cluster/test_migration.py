@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from cluster.migrating import LUNCH_SECONDS, Migration
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
+from eip_arbiter.aws.dynamodb import DynamoDbStore
 
 from lab.contest.contenders import Awseip
 from lab.real_site import install_agents, real_cluster

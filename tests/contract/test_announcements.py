@@ -10,15 +10,15 @@ from typing import Any
 import jsonschema
 import pytest
 from builders import N2, NOW, address, snapshot
-from eip_arbiter.arbitrate import announcing
-from eip_arbiter.arbitrate.announcing import (
+from eip_arbiter.arbitration import notifications
+from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
     HEARTBEAT,
     PROBLEM_OPENED,
     PROBLEM_RESOLVED,
     SOURCE,
 )
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 
 EVENTS = Path(__file__).parents[2] / "events"
 SAMPLES = sorted((EVENTS / "announced").glob("*.json"))
@@ -57,7 +57,7 @@ def test_a_sample_holds_and_each_of_its_properties_is_needed(path: Path) -> None
 
 
 def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
-    moved = announcing.build_move_notification(
+    moved = notifications.build_move_notification(
         MOVED, GRANTED, "eni-00000000000000001", "said"
     ).detail
     assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2")
@@ -65,5 +65,5 @@ def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
 
 
 def test_an_address_that_comes_from_no_node_of_the_cluster_says_so() -> None:
-    foreign = announcing.build_move_notification(MOVED, GRANTED, "eni-99999999999999999", "said")
+    foreign = notifications.build_move_notification(MOVED, GRANTED, "eni-99999999999999999", "said")
     assert foreign.detail["from"] is None

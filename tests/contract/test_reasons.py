@@ -9,10 +9,9 @@ import pytest
 from agent.observe.cib_files import EIP, NOT_HERE, Files
 from agent.observe.cibs import cib, primitive, ran
 from builders import N1, NOW, node_report, snapshot
-from eip_arbiter.aws import state_item as shape
-from eip_arbiter.decision.last_report import LastReport
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import ReportRejected, parse_report
+from eip_arbiter.aws import codec as shape
+from eip_arbiter.decision.models import LastReport
+from eip_contract.report import ReasonCode, ReportRejected, parse_report
 
 SCHEMA = Path(__file__).parents[2] / "events/node-report.schema.json"
 BAN = NOT_HERE.format("eip")

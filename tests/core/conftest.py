@@ -17,16 +17,15 @@ from core.harness import Cluster
 from core.local import Local, client
 from core.observed import Invocations
 from core.watch.watched import Watched
-from eip_arbiter.assembly import build_arbiter
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import build_arbiter
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
-from eip_arbiter.aws.ec2 import build_ec2
-from eip_arbiter.aws.ec2_zones import ZoneCache
-from eip_arbiter.aws.route_clients import Ec2ClientFactory
-from eip_arbiter.fleet.clusters import HealthChecker
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.settings import read_settings
-from eip_arbiter.widget.board import Dashboard
+from eip_arbiter.aws.ec2 import ZoneCache, build_ec2
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.routes import Ec2ClientFactory
+from eip_arbiter.config import read_settings
+from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.health.problems import HealthChecker
 from silent import Silent
 
 from lab.embedded.cloud import EmbeddedAws

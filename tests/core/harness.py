@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 from builders import node_report
 from core.observed import Invocations, Item
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.decision.snapshot import Address, ClusterState
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.decision.models import Address, ClusterState
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE, NodeReport
 

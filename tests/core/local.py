@@ -15,16 +15,16 @@ from typing import Any, Self
 
 import boto3
 from core.harness import Cluster
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.lookups import DescribeBackoff
-from eip_arbiter.assembly import build_arbiter
-from eip_arbiter.aws.announcer import AwsNotifier
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import build_arbiter
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.operations import operate
-from eip_arbiter.settings import read_settings
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.notifier import AwsNotifier
+from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
 from silent import Silent
 

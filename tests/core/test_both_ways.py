@@ -23,9 +23,9 @@ from core.local import Local
 from core.observed import Invocations
 from core.watch.watched import Watched
 from eip_agent.doctor.region import try_second_way
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 

@@ -9,9 +9,9 @@ from typing import Any
 from core.harness import Cluster
 from core.local import Local
 from core.observed import rules
-from eip_arbiter.decision.snapshot import FailoverRequest, Takeover
+from eip_arbiter.decision.liveness import SHORT_ID
+from eip_arbiter.decision.models import FailoverRequest, Takeover
 from eip_arbiter.decision.transition import REMEMBERED_ORDERS
-from eip_arbiter.decision.wrong_moves import SHORT_ID
 from eip_contract.report import RequestProgress
 
 from lab.embedded.cloud import EmbeddedAws

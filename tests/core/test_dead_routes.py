@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.route_tables import carried
-from eip_arbiter.decision.route_targets import describe_location
+from eip_arbiter.aws.routes import carried
+from eip_arbiter.decision.models import describe_location
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from botocore.exceptions import ClientError
 from core.conftest import NewCluster
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -14,10 +14,10 @@ from core.harness import Cluster
 from core.local import Local, client
 from core.test_overlay import refuse
 from core.watch.watched import Forgetful, Heard, OnlyOne, writable
-from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.aws.ec2 import Kinds
+from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
-from eip_arbiter.watch.watching import Reconciler
+from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 
 from lab.embedded.cloud import EmbeddedAws
@@ -263,7 +263,7 @@ def test_a_route_that_is_gone_is_not_made_where_the_time_is_over(
     ec2.delete_route(RouteTableId=gone, DestinationCidrBlock=f"{VIP}/32")
     had_time = iter([True])  # for the first call of each table, and not for another one
     monkeypatch.setattr(
-        "eip_arbiter.aws.ec2_routes.Ec2Routes._has_time", lambda *_: next(had_time, False)
+        "eip_arbiter.aws.routes.Ec2Routes._has_time", lambda *_: next(had_time, False)
     )
     fail_over(routing, overlaid)
     assert overlaid.world.leads_to("eip") == {gone: "", **dict.fromkeys(others, "n2")}

@@ -10,8 +10,8 @@ from core.conftest import NewCluster
 from core.harness import Cluster
 from core.local import client
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
-from eip_arbiter.aws.ec2_routes import RouteProvider
-from eip_arbiter.decision.snapshot import Address
+from eip_arbiter.aws.routes import RouteProvider
+from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Ec2Error
 
 from lab.embedded.cloud import EmbeddedAws

@@ -9,8 +9,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.arbitrate.lookups import DescribeBackoff
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import PRIVATE_IP_INDEX_TAG

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.settings import SettingsError, read_settings
+from eip_arbiter.config import SettingsError, read_settings
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.pool import Function

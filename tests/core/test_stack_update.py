@@ -11,8 +11,8 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import Invocations
-from eip_arbiter.decision.snapshot import Phase
-from eip_contract.state_item import from_attribute, to_attribute
+from eip_arbiter.decision.models import Phase
+from eip_contract.state import from_attribute, to_attribute
 from simulation.versions import newer_item
 
 from lab.embedded.cloud import EmbeddedAws

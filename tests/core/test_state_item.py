@@ -5,9 +5,16 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from eip_arbiter.aws import state_item as shape
-from eip_arbiter.decision.history import HistoryFacts, RequestOutcome, TagChange
-from eip_arbiter.decision.snapshot import Address, FailoverRequest, HistoryEntry, InstanceStateEvent
+from eip_arbiter.aws import codec as shape
+from eip_arbiter.decision.models import (
+    Address,
+    FailoverRequest,
+    HistoryEntry,
+    HistoryFacts,
+    InstanceStateEvent,
+    RequestOutcome,
+    TagChange,
+)
 
 SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
 

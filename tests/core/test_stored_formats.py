@@ -10,9 +10,10 @@ from typing import Any, cast
 
 import pytest
 from core.watch.watched import Watched
-from eip_arbiter.aws import check_item, state_item
+from eip_arbiter.aws import codec as state_item
+from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.codec import Codec
-from eip_contract import state_item as keys
+from eip_contract import state as keys
 
 STATE_ITEM = Path(__file__).with_name("item-0.2.json").read_text()
 Document = dict[str, Any]
@@ -92,7 +93,7 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
 
 def test_every_field_of_a_check_result_has_a_stored_key() -> None:
     """A field without a key would silently lose its value between two checks."""
-    codecs = [value for value in vars(check_item).values() if isinstance(value, Codec)]
+    codecs = [value for value in vars(fleet_store).values() if isinstance(value, Codec)]
     assert codecs
     for codec in codecs:
         assert is_dataclass(codec._of)  # noqa: SLF001

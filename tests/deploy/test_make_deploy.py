@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from builders import address, node
 from deploy.emulator import ROOT, SAM, Emulator, emulator
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
+from eip_arbiter.aws.dynamodb import DynamoDbStore
 
 from release.deploy import values_of
 

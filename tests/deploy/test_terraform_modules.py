@@ -15,7 +15,7 @@ import pytest
 from deploy.emulator import REGION, ROOT
 from deploy.terraform import Terraform
 from eip_agent import __version__
-from eip_arbiter.aws import route_tags, tags
+from eip_arbiter.aws import routes, tags
 from eip_arbiter_cli import account
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
@@ -98,8 +98,8 @@ def test_join_terraform_and_the_reference_have_the_tags_that_the_arbiter_reads()
     assert options("nodes") == OF_AN_INSTANCE
     assert options("addresses") == OF_AN_ADDRESS
     assert options("overlay_addresses") == OF_A_ROUTE
-    read = {v for m in (tags, route_tags) for name, v in vars(m).items() if name.startswith("TAG_")}
-    read.add(route_tags.ROUTE_TAG_PREFIX)
+    read = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
+    read.add(routes.ROUTE_TAG_PREFIX)
     key = "(eip-arbiter:[a-z-]+:?)"
     said = set(re.findall(f'"{key}', text("cluster")))
     assert said | OF_AN_INSTANCE | OF_AN_ADDRESS == read

@@ -13,7 +13,7 @@ from typing import Any
 
 from docs.pages import ROOT
 from eip_agent.settings import Settings
-from eip_arbiter.aws import route_tags, tags
+from eip_arbiter.aws import routes, tags
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 PAGE = ROOT / "docs/reference.md"
@@ -72,8 +72,8 @@ TAGS = {
     ),
 }
 ROUTE_TABLE_TAGS = {
-    route_tags.TAG_ROUTES: "the functions may change the table's routes, whatever the value is",
-    f"{route_tags.ROUTE_TAG_PREFIX}10.99.0.10/32": (
+    routes.TAG_ROUTES: "the functions may change the table's routes, whatever the value is",
+    f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32": (
         "the table carries this [overlay address](overlay.md). The value is the cluster's name, and"
         " then the address's options without their prefix, the same on all its tables:"
         " `web resource=vip serve-without=no stack=eip-arbiter`"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from docs.pages import ROOT, blocks, fences
-from eip_arbiter.aws.route_tags import declared
+from eip_arbiter.aws.routes import declared
 from needs import needed
 
 PAGE = "overlay.md"

@@ -9,7 +9,7 @@ from alarms.receivers import SAMPLES
 from docs.pages import ROOT
 
 RUNBOOK = (ROOT / "docs/runbook.md").read_text()
-FOLDERS = "layers/core/src/eip_arbiter/fleet", "layers/core/src/eip_arbiter/decision"
+FOLDERS = "layers/core/src/eip_arbiter/health", "layers/core/src/eip_arbiter/decision"
 SAYS = "".join(
     path.read_text()
     for folder in (*FOLDERS, "node_agent/src/eip_agent/observe")

@@ -13,14 +13,14 @@ from typing import Any
 
 import builders
 from core.local import Told
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.moving import LOOK_AGAIN_MS
-from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Node
-from eip_arbiter.fleet.clusters import ClusterRecord
-from eip_arbiter.handlers.api import ApiHandler
-from eip_arbiter.handlers.arbitration import ArbitrationHandler
-from eip_arbiter.looks import CheckResult, ProbeResult
-from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.api.handler import ApiHandler
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import ArbitrationHandler
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
+from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE

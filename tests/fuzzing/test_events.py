@@ -6,8 +6,8 @@ import copy
 from typing import Any
 
 import builders
-from eip_arbiter.arbitrate.intake import BURST
-from eip_arbiter.handlers.arbitration import ArbitrationHandler
+from eip_arbiter.app import ArbitrationHandler
+from eip_arbiter.arbitration.ratelimit import BURST
 from fuzzing.from_schema import allowed_by
 from fuzzing.region import (
     CONTEXT,

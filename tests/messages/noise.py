@@ -15,14 +15,19 @@ from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.orders import RequestEnd
-from eip_arbiter.decision.outcome import Grant, Keep, Resume, Update
-from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.decision.votes import VoteDecision
-from eip_arbiter.fleet.clusters import ClusterRecord
-from eip_arbiter.problem import Problem
+from eip_arbiter.decision.models import (
+    Grant,
+    HistoryEntry,
+    HistoryFacts,
+    Keep,
+    LastReport,
+    Resume,
+    Update,
+)
+from eip_arbiter.decision.quorum_device import VoteDecision
+from eip_arbiter.decision.rules import RequestEnd
+from eip_arbiter.health.models import Problem
+from eip_arbiter.health.problems import ClusterRecord
 from eip_contract.report import RequestProgress, ResourceState
 
 TEXT_FIELDS: dict[type, tuple[str, ...]] = {

@@ -18,20 +18,18 @@ from typing import Any
 import pytest
 from builders import NOW, POLICY, node_report
 from core.local import Told
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.clusters import ClusterRecord
-from eip_arbiter.handlers.api import ApiHandler
-from eip_arbiter.looks import CheckResult, ProbeResult
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.operations import operate
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.handler import ApiHandler
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.decision.models import HistoryEntry
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Ec2Error, FailureKind
-from eip_arbiter_cli import moving
+from eip_arbiter_cli import commands
 from eip_arbiter_cli.__main__ import main
-from eip_arbiter_cli.exits import Exit
-from eip_arbiter_cli.remote import ControlPlane
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import RequestProgress
+from eip_arbiter_cli.client import ControlPlane, Exit
+from eip_contract.report import ReasonCode, RequestProgress
 from fuzzing.region import CONTEXT, FakeEc2
 from messages.noise import VARIANTS, Noise, strip_text
 from silent import Silent
@@ -185,7 +183,7 @@ def run_scenario(
         stack.report(2, scenario.standby)
         stack.ec2.is_throttled = scenario.is_throttled
         clock = SimpleNamespace(monotonic=lambda: stack.now_ms / 1000, sleep=stack.sleep)
-        patch.setattr(moving, "time", clock)
+        patch.setattr(commands, "time", clock)
         patch.setattr("uuid.uuid4", lambda: SimpleNamespace(hex="0"))
         patch.setattr(ControlPlane, "_invoke", stack.invoke)
         patch.setattr(ControlPlane, "where", "eip-arbiter")

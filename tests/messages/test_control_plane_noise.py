@@ -17,16 +17,14 @@ from builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from core.decision import test_votes as votes_examples
 from core.fleet import test_problems as problem_examples
 from core.fleet.test_problems import JUDGE, LOST_N1, n1, n2
-from eip_arbiter.aws.check_item import read_findings, write_findings
+from eip_arbiter.api.queries import format_summary
+from eip_arbiter.aws.fleet_store import read_findings, write_findings
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.outcome import Update
-from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest
-from eip_arbiter.decision.votes import decide_vote
-from eip_arbiter.looks import CheckResult
-from eip_arbiter.operate.listing import format_summary
-from eip_arbiter.watch.telling import update_alerts
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import RequestProgress
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Update
+from eip_arbiter.decision.quorum_device import decide_vote
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ReasonCode, RequestProgress
 from eip_contract.vote import LENT, RECALLED, Vote
 from messages.noise import VARIANTS, Noise, rebuild, strip_text
 from scenarios.reading import corpus

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from builders import N1, N3, NOW, POLICY
 from core.fleet.test_problems import LOST_N1, causes, n1, n2, of
-from eip_arbiter.decision.votes import decide_vote
-from eip_contract.reason_code import ReasonCode
+from eip_arbiter.decision.quorum_device import decide_vote
+from eip_contract.report import ReasonCode
 from eip_contract.vote import LENT, RECALLED
 from messages.test_control_plane_noise import CODES, build_partition
 

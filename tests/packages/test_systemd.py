@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from eip_agent.doctor.cluster import UNIT
 from eip_agent.setup import vote
-from eip_arbiter_cli import carried
+from eip_arbiter_cli import installer
 from needs import needed
 from packages.conftest import ROOT, Built
 
@@ -68,7 +68,7 @@ def machine(
     facts = folder / "facts.json"
     facts.write_text(json.dumps(FACTS))
     plain = folder / "plain.sh"
-    plain.write_bytes(carried.installer({}))
+    plain.write_bytes(installer.installer({}))
     given = [built.deb, newer.deb, newer.single, plain, facts, ROOT / "lab/embedded/imds.py"]
     with Booted(folder / "box", given, with_agent(built.deb)) as made:
         yield made

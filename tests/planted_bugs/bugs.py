@@ -56,7 +56,7 @@ BUGS = (
     Bug(
         id="D1",
         name="A stale claim still counts",
-        file=f"{_ARBITER}/decision/claims.py",
+        file=f"{_ARBITER}/decision/liveness.py",
         original="now_ms - report.received_at_ms <= allowed_ms",
         faulty="now_ms - report.received_at_ms <= 10 * allowed_ms",
         test=f"{_RULE_EXAMPLE}[claim-that-is-no-longer-fresh]",
@@ -64,7 +64,7 @@ BUGS = (
     Bug(
         id="D2",
         name="Quorum decides although the partition has ended",
-        file=f"{_ARBITER}/decision/case.py",
+        file=f"{_ARBITER}/decision/context.py",
         original="apart and mine.quorate and not theirs.quorate and not joins",
         faulty="mine.quorate and not theirs.quorate and not joins",
         test=f"{_RULE_EXAMPLE}[active-node-has-rejoined-the-quorate-side]",
@@ -72,7 +72,7 @@ BUGS = (
     Bug(
         id="D3",
         name="A node without quorum does not wait for a longer grace period",
-        file=f"{_ARBITER}/decision/case.py",
+        file=f"{_ARBITER}/decision/context.py",
         original="2 if self.is_in_minority(claimant) else 1",
         faulty="1",
         test=f"{_RULE_EXAMPLE}[cut-off-minority-waits-twice-as-long]",
@@ -80,7 +80,7 @@ BUGS = (
     Bug(
         id="D4",
         name="The nofailover tag is ignored",
-        file=f"{_ARBITER}/decision/case.py",
+        file=f"{_ARBITER}/decision/context.py",
         original="if node.nofailover",
         faulty="if False",
         test=f"{_RULE_EXAMPLE}[survivor-is-nofailover]",
@@ -88,7 +88,7 @@ BUGS = (
     Bug(
         id="D5",
         name="The node with the lowest priority wins",
-        file=f"{_ARBITER}/decision/case.py",
+        file=f"{_ARBITER}/decision/context.py",
         original="-node.priority",
         faulty="node.priority",
         test=f"{_RULE_EXAMPLE}[priority-among-equal-claimants]",
@@ -96,7 +96,7 @@ BUGS = (
     Bug(
         id="D6",
         name="The quorum device's vote moves while Corosync may still count it",
-        file=f"{_ARBITER}/decision/votes.py",
+        file=f"{_ARBITER}/decision/quorum_device.py",
         original="case.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS",
         faulty="case.now_ms - node.report.received_at_ms < LEASE_MS",
         test=f"{_SAFETY}::test_vote_of_an_unreachable_node_moves_only_after_30_seconds",
@@ -104,7 +104,7 @@ BUGS = (
     Bug(
         id="A1",
         name="A stalled invocation calls EC2 too close to the deadline of the move",
-        file=f"{_ARBITER}/arbitrate/moving.py",
+        file=f"{_ARBITER}/arbitration/mover.py",
         original="self.clock() + self.policy.ec2_call_ms > address.deadline_ms",
         faulty="False",
         test=f"{_SAFETY}::test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline",
@@ -112,7 +112,7 @@ BUGS = (
     Bug(
         id="A2",
         name="A resumed move trusts an outdated description from EC2",
-        file=f"{_ARBITER}/arbitrate/arbitration.py",
+        file=f"{_ARBITER}/arbitration/arbiter.py",
         original="look=address.phase is Phase.SETTLED",
         faulty="look=True",
         test="tests/core/arbitrate/test_old_descriptions.py::TestDescriptionsLag"
@@ -121,7 +121,7 @@ BUGS = (
     Bug(
         id="A3",
         name="A delayed report counts as new",
-        file=f"{_ARBITER}/arbitrate/arbitration.py",
+        file=f"{_ARBITER}/arbitration/arbiter.py",
         original="max(now - said_at_ms, 0)",
         faulty="0",
         test=f"{_SAFETY}::test_claim_that_eventbridge_delayed_does_not_move_the_ip",
@@ -129,7 +129,7 @@ BUGS = (
     Bug(
         id="A4",
         name="A grant is committed although a newer report has arrived",
-        file=f"{_ARBITER}/arbitrate/arbitration.py",
+        file=f"{_ARBITER}/arbitration/arbiter.py",
         original="self.store.commit(snapshot, after, change.read_set, line)",
         faulty="self.store.commit(snapshot, after, (), line)",
         test=f"{_SAFETY}::test_failover_is_abandoned_if_the_active_node_reports_before_the_commit",
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         id="S1",
         name="A write succeeds although the state has a newer version",
-        file=f"{_ARBITER}/aws/change.py",
+        file=f"{_ARBITER}/aws/dynamodb.py",
         original='self.clauses = ["#v = :v"]',
         faulty='self.clauses = ["#v >= :v"]',
         test=f"{_SAFETY}::test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit",
@@ -145,7 +145,7 @@ BUGS = (
     Bug(
         id="S2",
         name="An older report overwrites a newer report",
-        file=f"{_ARBITER}/aws/dynamodb_store.py",
+        file=f"{_ARBITER}/aws/dynamodb.py",
         original="{_KNOWN_NODE} AND {_NEWER_REPORT}",
         faulty="{_KNOWN_NODE} AND {_NEWER_REPORT.replace('< :seq', '<> :seq')}",
         test=f"{_SAFETY}::test_claim_that_arrives_after_a_newer_report_does_not_move_the_ip",
@@ -153,7 +153,7 @@ BUGS = (
     Bug(
         id="S3",
         name="The state is read with eventual consistency",
-        file=f"{_ARBITER}/aws/state_table.py",
+        file=f"{_ARBITER}/aws/dynamodb.py",
         original="ConsistentRead=True",
         faulty="ConsistentRead=False",
         test=f"{_SAFETY}::test_status_shows_a_failover_that_a_replica_has_not_received",
@@ -161,7 +161,7 @@ BUGS = (
     Bug(
         id="S4",
         name="A retried write fails because its first attempt succeeded",
-        file=f"{_ARBITER}/aws/state_table.py",
+        file=f"{_ARBITER}/aws/dynamodb.py",
         original="retried and item and is_done(item)",
         faulty="False",
         test=f"{_SAFETY}::test_failover_completes_if_the_response_to_the_commit_is_lost",
@@ -169,7 +169,7 @@ BUGS = (
     Bug(
         id="S5",
         name="EC2 is not allowed to reassociate the Elastic IP",
-        file=f"{_ARBITER}/aws/ec2_address.py",
+        file=f"{_ARBITER}/aws/ec2.py",
         original="AllowReassociation=take",
         faulty="AllowReassociation=False",
         test=f"{_SAFETY}::test_failover_takes_the_ip_from_an_unreachable_node",

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbMemory
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.intrinsics import TemplateError

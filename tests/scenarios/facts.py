@@ -8,22 +8,17 @@ from __future__ import annotations
 from dataclasses import fields, replace
 
 from builders import NOW, POLICY, instance_id, refused
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import (
+from eip_arbiter.decision.models import (
     Address,
     FailoverRequest,
     InstanceStateEvent,
+    LastReport,
     Node,
     Phase,
+    Policy,
 )
-from eip_contract.answer import Reply
-from eip_contract.report import (
-    PACEMAKER_STATES,
-    QUORUM_MODES,
-    RESOURCE_STATES,
-    ResourceState,
-)
+from eip_contract.reply import Reply
+from eip_contract.report import PACEMAKER_STATES, QUORUM_MODES, RESOURCE_STATES, ResourceState
 
 from scenarios.fields import CorpusError, Section, duration_ms
 

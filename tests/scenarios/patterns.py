@@ -11,9 +11,8 @@ from dataclasses import dataclass
 from itertools import product
 from typing import Any
 
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 from silent import Silent

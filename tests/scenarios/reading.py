@@ -17,9 +17,7 @@ from typing import Any
 import yaml
 from builders import NOW
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.outcome import Decision, Grant
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import ClusterState
+from eip_arbiter.decision.models import ClusterState, Decision, Grant, Policy
 
 from scenarios.facts import address_from, choice, node_from, policy_from
 from scenarios.fields import CorpusError, Section

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import yaml
-from eip_arbiter.decision.last_report import LastReport
+from eip_arbiter.decision.models import LastReport
 from eip_arbiter.decision.rules import AUTOMATIC_RULES, RULES
 
 from scenarios import page

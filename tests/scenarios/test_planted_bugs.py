@@ -7,9 +7,10 @@ from functools import cached_property
 from typing import Any
 
 import pytest
-from eip_arbiter.decision import case as case_module
-from eip_arbiter.decision import claims, orders, policy, rules
-from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision import context as case_module
+from eip_arbiter.decision import liveness, models, rules
+from eip_arbiter.decision import rules as orders
+from eip_arbiter.decision.context import RuleContext
 
 from scenarios.reading import corpus, found
 
@@ -26,11 +27,11 @@ def cached(function: Callable[[RuleContext], Any], name: str) -> Any:
 
 BUGS: dict[str, tuple[object, str, Any]] = {
     "any old claim counts": (RuleContext, "is_fresh", lambda _, node: node.report is not None),
-    "a claim is fresh for longer": (claims, "FRESH_SLACK_MS", policy.FRESH_SLACK_MS + 1),
+    "a claim is fresh for longer": (liveness, "FRESH_SLACK_MS", models.FRESH_SLACK_MS + 1),
     "a promise may be broken for longer": (
         case_module,
         "REPORT_SLACK_MS",
-        policy.REPORT_SLACK_MS + 1,
+        models.REPORT_SLACK_MS + 1,
     ),
     "silence lasts until now, whenever the claim was said": (
         RuleContext,
@@ -38,14 +39,14 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         lambda case, _: case.now_ms - case.silence_since_ms,
     ),
     "claims may be late by a little more": (
-        claims,
+        liveness,
         "MAX_REPORT_DELAY_MS",
-        policy.MAX_REPORT_DELAY_MS + 1,
+        models.MAX_REPORT_DELAY_MS + 1,
     ),
     "an unhealthy node claims": (
-        claims,
+        liveness,
         "has_claimed",
-        lambda node, resource: claims.get_resource_state(node, resource) == "starting",
+        lambda node, resource: liveness.get_resource_state(node, resource) == "starting",
     ),
     "half a second to answer": (RuleContext, "allowed_silence_ms", lambda _, __: 500),
     "a calm holder must answer like one in an alarm": (
@@ -58,7 +59,7 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "_opening",
         lambda _, node: node.challenge_since_ms,
     ),
-    "joining is giving up": (claims, "RUNNING_PACEMAKER", ("online", "standby")),
+    "joining is giving up": (liveness, "RUNNING_PACEMAKER", ("online", "standby")),
     "a release is not believed": (
         RuleContext,
         "holder_release_reason",
@@ -76,16 +77,16 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         lambda _, n: n.nofailover,
     ),
     "what cannot be read is given up": (
-        claims,
+        liveness,
         "release_reason",
-        lambda node, resource: None if claims.has_claimed(node, resource) else "gave up",
+        lambda node, resource: None if liveness.has_claimed(node, resource) else "gave up",
     ),
     "any report is an answer": (
-        claims,
+        liveness,
         "resource_reported_at_ms",
         lambda node, _: node.report.received_at_ms if node.report else 0,
     ),
-    "a start without a readable view is no claim": (claims, "UNREAD_START_MS", -1),
+    "a start without a readable view is no claim": (liveness, "UNREAD_START_MS", -1),
     "an order waits for a target that cannot take over": (
         orders,
         "target_refusal_reason",

@@ -8,8 +8,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 
-from eip_contract.fields import MAX_COUNTER
 from eip_contract.report import ResourceState, Suspect
+from eip_contract.validation import MAX_COUNTER
 
 from simulation import truth
 from simulation.acts import End, Scene, cut_pairs

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from eip_contract.fields import MAX_COUNTER
+from eip_contract.validation import MAX_COUNTER
 
 from simulation.acts import Act, End, Scene
 

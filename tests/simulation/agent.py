@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 from simulation import product
 from simulation.clock import EPOCH_SECONDS, Process

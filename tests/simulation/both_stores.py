@@ -11,12 +11,7 @@ import boto3
 import builders
 from botocore.config import Config
 from eip_contract.report import NodeReport
-from eip_contract.state_item import (
-    STATE_SORT_KEY,
-    ClusterStatus,
-    cluster_partition_key,
-    read_status,
-)
+from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
 
 from lab.embedded.cloud import EmbeddedAws
 from simulation.memory_store import MemoryStore

@@ -7,7 +7,7 @@ from email.utils import formatdate
 from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 from simulation.clock import EPOCH_SECONDS, Event
 from simulation.product import FUNCTION_SECONDS, Clock, Credentials, ExchangeError, Keys, Settings

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from eip_contract.answer import IN_USE_ELSEWHERE, UNVERIFIED
+from eip_contract.reply import IN_USE_ELSEWHERE, UNVERIFIED
 
 from lab.limits import Allowance, Limit
 from simulation import truth

@@ -1,4 +1,4 @@
-"""A store in memory with the conditions of `eip_arbiter.aws.dynamodb_store`, one call one step.
+"""A store in memory with the conditions of `eip_arbiter.aws.dynamodb`, one call one step.
 
 `test_store_contract` holds the two together. Snapshots are immutable, so a reader keeps what it
 read while others write.
@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, read_plain_status, to_attribute
+from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
 
 from simulation.product import (
     NOTHING_SAID,
@@ -293,7 +293,7 @@ class MemoryStore:
             self._clusters[cluster_id] = replace(now, outbox=left)
 
     def status(self, cluster_id: str) -> ClusterStatus | None:
-        """What `eip_contract.state_item.read_status` makes of the cluster's item."""
+        """What `eip_contract.state.read_status` makes of the cluster's item."""
         snapshot = self._clusters.get(cluster_id)
         return None if snapshot is None else to_status(snapshot)
 

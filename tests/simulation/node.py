@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 from greenlet import getcurrent
 
 from simulation.agent import AgentProcess

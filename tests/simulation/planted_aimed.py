@@ -15,10 +15,10 @@ from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision import claims
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.policy import DRIFT_RULE, MAX_DRIFT_DOUBLINGS
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.decision import liveness
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import DRIFT_RULE, MAX_DRIFT_DOUBLINGS
 
 from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant
@@ -81,7 +81,11 @@ def forgotten_node_leaves_no_trace() -> list[Patch]:
 def late_word_is_an_answer() -> list[Patch]:
     """What EventBridge kept back answers a challenge when it arrives, not when it was said."""
     return [
-        (claims, "resource_reported_at_ms", _spoke_when_it_arrived(claims.resource_reported_at_ms))
+        (
+            liveness,
+            "resource_reported_at_ms",
+            _spoke_when_it_arrived(liveness.resource_reported_at_ms),
+        )
     ]
 
 
@@ -89,7 +93,7 @@ def _spoke_when_it_arrived(original: Any) -> Any:
     def spoke_at_ms(node: Any, resource: str) -> int:
         report = node.report
         said = report and (
-            claims.has_claimed(node, resource) or claims.release_reason(node, resource)
+            liveness.has_claimed(node, resource) or liveness.release_reason(node, resource)
         )
         return int(report.received_at_ms if said else original(node, resource))
 

@@ -8,11 +8,11 @@ import contextlib
 import dataclasses
 from typing import Any
 
-from eip_arbiter.arbitrate import arbitration
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.moving import Mover, MoveResult
+from eip_arbiter.arbitration import arbiter
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.mover import Mover, MoveResult
 from eip_arbiter.decision import transition
-from eip_arbiter.decision.snapshot import Address, ClusterState
+from eip_arbiter.decision.models import Address, ClusterState
 from eip_arbiter.ports import Association, Ec2Error
 
 from simulation.memory_store import MemoryStore
@@ -171,7 +171,7 @@ def term_stays() -> list[Patch]:
         after = original(address, change, policy, now_ms)
         return dataclasses.replace(after, term=max(1, address.term))
 
-    return [(arbitration, "apply_change", apply)]
+    return [(arbiter, "apply_change", apply)]
 
 
 @mutant

@@ -13,8 +13,8 @@ from eip_agent.followup.clean_up import CleanUp
 from eip_agent.followup.orders import Orders
 from eip_agent.observe import probes
 from eip_agent.report import contents
-from eip_arbiter.decision import answers
-from eip_arbiter.decision.case import RuleContext
+from eip_arbiter.decision import replies
+from eip_arbiter.decision.context import RuleContext
 
 from simulation.mutant import Patch, mutant
 
@@ -119,13 +119,13 @@ def unprobed_counts_as_stopped() -> list[Patch]:
 @mutant
 def refusal_outlasts_the_holders_claim() -> list[Patch]:
     """A refused node stays banned though the holder has stopped the service."""
-    return [(answers, "RESTART_MS", 3_600_000)]
+    return [(replies, "RESTART_MS", 3_600_000)]
 
 
 @mutant
 def ec2s_no_is_not_told() -> list[Patch]:
     """A node that EC2 refuses keeps the service from one that it would not."""
-    return [(answers, "_another_could_serve", lambda _case: False)]
+    return [(replies, "_another_could_serve", lambda _case: False)]
 
 
 @mutant

@@ -6,10 +6,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from eip_arbiter.aws import ec2_routes
-from eip_arbiter.aws.ec2_routes import RouteProvider
-from eip_arbiter.aws.route_tables import RouteSet, target
-from eip_arbiter.aws.route_tags import TAG_ROUTES, declared
+from eip_arbiter.aws import routes
+from eip_arbiter.aws.routes import TAG_ROUTES, RouteProvider, RouteSet, declared, target
 
 from simulation.mutant import Patch, mutant
 
@@ -51,7 +49,7 @@ def resumed_on_a_table_of_another_cluster() -> list[Patch]:
     change = RouteProvider._change
 
     def change_all(self: RouteProvider, place: RouteSet, _tables: Any, *how: Any) -> None:
-        tables = ec2_routes._described(self._looks, "tag-key", TAG_ROUTES)
+        tables = routes._described(self._looks, "tag-key", TAG_ROUTES)
         declaring = [t["RouteTableId"] for t in tables if place.destination in declared(t)]
         change(self, place, declaring, *how)
 

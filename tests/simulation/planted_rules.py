@@ -8,14 +8,13 @@ import dataclasses
 from typing import Any
 
 import eip_arbiter.decision as decision_package
-from eip_arbiter.arbitrate import arbitration
-from eip_arbiter.decision import claims, orders, rules
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.outcome import Keep
-from eip_arbiter.decision.policy import EXCLUSIVE_QUORUM_MODES
-from eip_arbiter.decision.snapshot import ClusterState, Node
-from eip_arbiter.operate import orders as verbs
-from eip_arbiter.operate.outcomes import RequestWaiter
+from eip_arbiter.api import failover as verbs
+from eip_arbiter.api.failover import RequestWaiter
+from eip_arbiter.arbitration import arbiter
+from eip_arbiter.decision import liveness, rules
+from eip_arbiter.decision import rules as orders
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import EXCLUSIVE_QUORUM_MODES, ClusterState, Keep, Node
 
 from simulation.mutant import Patch, cached, mutant
 
@@ -44,7 +43,7 @@ def stale_answer_counts() -> list[Patch]:
     """Whatever the holder said last, however long ago, is an answer."""
 
     def holder_answers(self: RuleContext) -> bool:
-        return self.holder is not None and claims.has_claimed(self.holder, self.address.resource)
+        return self.holder is not None and liveness.has_claimed(self.holder, self.address.resource)
 
     def silent(self: RuleContext, claimant: Any) -> int:
         return 0 if self.has_holder_responded else 10**9
@@ -64,7 +63,7 @@ def silence_lasts_until_now() -> list[Patch]:
             "holder_silence_ms",
             lambda self, claimant: self.now_ms - self.silence_since_ms,
         ),
-        (claims, "MAX_REPORT_DELAY_MS", 10**9),
+        (liveness, "MAX_REPORT_DELAY_MS", 10**9),
     ]
 
 
@@ -77,8 +76,8 @@ def no_time_to_answer() -> list[Patch]:
 @mutant
 def joining_is_giving_up() -> list[Patch]:
     """A holder whose Pacemaker is just joining has given up."""
-    fewer = tuple(s for s in claims.RUNNING_PACEMAKER if s != "pending")
-    return [(claims, "RUNNING_PACEMAKER", fewer)]
+    fewer = tuple(s for s in liveness.RUNNING_PACEMAKER if s != "pending")
+    return [(liveness, "RUNNING_PACEMAKER", fewer)]
 
 
 @mutant
@@ -97,7 +96,7 @@ def ec2_word_stands_for_ever() -> list[Patch]:
     def goes(node: Any) -> str | None:
         return node.ec2_event.state if node and node.ec2_event else None
 
-    return [(claims, "shutdown_state", goes)]
+    return [(liveness, "shutdown_state", goes)]
 
 
 @mutant
@@ -166,7 +165,7 @@ def drift_without_patience() -> list[Patch]:
 @mutant
 def new_holder_has_a_way() -> list[Patch]:
     """A holder that its move made mute is taken for dead."""
-    return [(claims, "ASSOCIATION_DELAY_MS", 0)]
+    return [(liveness, "ASSOCIATION_DELAY_MS", 0)]
 
 
 def _rules_without(*names: str) -> list[Patch]:
@@ -187,7 +186,7 @@ def with_policy(**changes: int) -> list[Patch]:
     def decide(snapshot: ClusterState, resource: str, policy: Any, now_ms: int) -> Any:
         return original(snapshot, resource, dataclasses.replace(policy, **changes), now_ms)
 
-    return [(arbitration, "decide", decide)]
+    return [(arbiter, "decide", decide)]
 
 
 @mutant

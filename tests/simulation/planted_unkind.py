@@ -15,18 +15,18 @@ from eip_agent.conclude import verdicts
 from eip_agent.followup import clean_up as followup
 from eip_agent.followup import losses
 from eip_agent.followup import orders as agent_orders
-from eip_arbiter.arbitrate import lookups
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.arbitrate.registering import Discovery
-from eip_arbiter.decision import case as case_module
-from eip_arbiter.decision import claims, orders, rules
-from eip_arbiter.decision.answers import update_replies
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.outcome import Grant, Keep, Update
-from eip_arbiter.decision.snapshot import ClusterState
-from eip_arbiter.operate import orders as verbs
-from eip_arbiter.operate import pausing, requests
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.api import commands, requests
+from eip_arbiter.api import failover as verbs
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.arbitration import ratelimit
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.decision import context as case_module
+from eip_arbiter.decision import liveness, rules
+from eip_arbiter.decision import rules as orders
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import ClusterState, Grant, Keep, Update
+from eip_arbiter.decision.replies import update_replies
 
 from simulation import acts_cluster
 from simulation.mutant import Patch, cached, mutant
@@ -41,7 +41,7 @@ def no_reading_is_a_release() -> list[Patch]:
     def gave_up(self: RuleContext) -> str | None:
         report = self.holder.report if self.holder else None
         if report and report.pacemaker_state in ("unknown", "offline"):
-            return claims.NOT_ONLINE_REASONS["offline"]
+            return liveness.NOT_ONLINE_REASONS["offline"]
         found: str | None = original(self)
         return found
 
@@ -51,7 +51,7 @@ def no_reading_is_a_release() -> list[Patch]:
 @mutant
 def no_claim_without_a_reading() -> list[Patch]:
     """A start is no claim while `crm_mon` does not answer."""
-    return [(claims, "UNREAD_START_MS", -1)]
+    return [(liveness, "UNREAD_START_MS", -1)]
 
 
 @mutant
@@ -167,7 +167,7 @@ def later_pause_replaces_a_longer_one() -> list[Patch]:
     def known(store: Any, fields: Any) -> ClusterState:
         return dataclasses.replace(original(store, fields), paused_until_ms=0)
 
-    return [(pausing, "load_cluster", known)]
+    return [(commands, "load_cluster", known)]
 
 
 @mutant
@@ -185,7 +185,7 @@ def agent_is_gone_before_pacemaker() -> list[Patch]:
 @mutant
 def refusals_are_not_remembered() -> list[Patch]:
     """Each report of an instance without tag has EC2 asked again."""
-    return [(lookups, "FIRST_PAUSE_MS", 0), (lookups, "LONGEST_PAUSE_MS", 0)]
+    return [(ratelimit, "FIRST_PAUSE_MS", 0), (ratelimit, "LONGEST_PAUSE_MS", 0)]
 
 
 @mutant

@@ -251,7 +251,7 @@ class Ports(_Steps):
 
 
 class ElasticIpPort(_Steps):
-    """Implements `FloatingIps` of `eip_arbiter.arbitrate.moving`."""
+    """Implements `FloatingIps` of `eip_arbiter.arbitration.mover`."""
 
     def associate(
         self,

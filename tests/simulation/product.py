@@ -30,56 +30,57 @@ from eip_agent.remember.sight import NEVER, OPEN, Chance, PacemakerView, Sight
 from eip_agent.report import voter
 from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
-from eip_arbiter.arbitrate.announcing import (
+from eip_arbiter.api.handler import ApiHandler
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import ArbitrationHandler
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
     HEARTBEAT,
     PROBLEM_OPENED,
     PROBLEM_RESOLVED,
     Notification,
 )
-from eip_arbiter.arbitrate.arbitration import Arbiter
 from eip_arbiter.aws.clients import (
     DYNAMODB_CONFIG,
     EC2_CONFIG,
     EC2_RECONCILER_CONFIG,
     EC2_ROUTE_READ_CONFIG,
 )
-from eip_arbiter.aws.dynamodb_store import DynamoDbStore
-from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.aws.ec2_routes import RouteProvider
-from eip_arbiter.aws.route_tables import ROUTE_KIND, RouteSet
-from eip_arbiter.aws.route_tags import ROUTE_TAG_PREFIX, TAG_ROUTES
-from eip_arbiter.aws.state_item import encode_state_for_nodes
-from eip_arbiter.decision import decide, members, votes
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.forgetting import MAX_TOMBSTONES, build_tombstones, release_addresses
-from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.last_report import LastReport
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportVersion, get_report_versions
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import (
+from eip_arbiter.aws.codec import encode_state_for_nodes
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.aws.ec2 import Kinds
+from eip_arbiter.aws.routes import ROUTE_KIND, ROUTE_TAG_PREFIX, TAG_ROUTES, RouteProvider, RouteSet
+from eip_arbiter.config import read_settings
+from eip_arbiter.decision import decide, membership, quorum_device
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import (
     ELASTIC_IP,
+    MAX_TOMBSTONES,
     SHUTDOWN_STATES,
     Address,
     ClusterState,
     FailoverRequest,
     HistoryEntry,
+    HistoryFacts,
     InstanceStateEvent,
+    LastReport,
+    Membership,
     Node,
     Phase,
+    Policy,
+    ReportVersion,
     Takeover,
     Tombstone,
+    build_tombstones,
+    get_report_versions,
     list_superseded_states,
+    release_addresses,
 )
+from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
-from eip_arbiter.decision.votes import VoteDecision
-from eip_arbiter.fleet.clusters import ClusterRecord
-from eip_arbiter.handlers.api import ApiHandler
-from eip_arbiter.handlers.arbitration import ArbitrationHandler
-from eip_arbiter.handlers.reconciler import ReconcilerHandler
-from eip_arbiter.looks import CheckResult, ProbeResult
-from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.health.models import RUNBOOK_SECTIONS, SEVERITIES, CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     NOTHING_SAID,
@@ -96,11 +97,9 @@ from eip_arbiter.ports import (
     TagScan,
     Unregistered,
 )
-from eip_arbiter.problem import RUNBOOK_SECTIONS, SEVERITIES
-from eip_arbiter.settings import read_settings
-from eip_arbiter.watch.watching import Reconciler
+from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 _EVENT_TYPES = {
     ADDRESS_MOVED: "moved",

@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, from_attribute, read_plain_status
+from eip_contract.state import ClusterStatus, from_attribute, read_plain_status
 from lambda_context import FakeLambdaContext
 
 from simulation import lambda_events, versions

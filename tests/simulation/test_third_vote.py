@@ -16,9 +16,8 @@ from functools import partial
 
 import pytest
 from builders import NOW, POLICY, address, instance_id, node, node_report
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import NodeReport, Suspect
-from eip_contract.state_item import ClusterStatus, read_plain_status
+from eip_contract.report import NodeReport, ReasonCode, Suspect
+from eip_contract.state import ClusterStatus, read_plain_status
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
 
 from lab.limits import Allowance, Limit

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from eip_contract import state_item as key
+from eip_contract import state as key
 from eip_contract.report import NodeReport
 
 from simulation.memory_store import read_item

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_contract.state_item import to_attribute
+from eip_contract.state import to_attribute
 from needs import needed
 from simulation import mutants
 from simulation.setup import make_setup

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 from builders import N1, NOW, POLICY, address, claiming, decided, snapshot, standing_by
-from eip_arbiter.arbitrate.announcing import build_move_notification
+from eip_arbiter.arbitration.notifications import build_move_notification
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
-from eip_arbiter.decision.outcome import Grant
+from eip_arbiter.decision.models import Grant
 from eip_arbiter.decision.transition import apply_change
-from eip_arbiter.problem import RUNBOOK_SECTIONS
+from eip_arbiter.health.models import RUNBOOK_SECTIONS
 from template.translated import EVENTS, SECTIONS, properties, rule_for, sample
 
 from lab.embedded import patterns

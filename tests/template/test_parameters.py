@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import timing_rule
-from eip_arbiter.settings import read_settings
+from eip_arbiter.config import read_settings
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from lab.embedded.cloud import EmbeddedAws

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from eip_arbiter.arbitrate.announcing import (
+from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
     HEARTBEAT,
     PROBLEM_OPENED,

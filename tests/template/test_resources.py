@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.operate.orders import WAIT_SECONDS
+from eip_arbiter.api.failover import WAIT_SECONDS
+from eip_arbiter.decision.models import Policy
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from template.translated import EVENTS, properties, rule_for, sample

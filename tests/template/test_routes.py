@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.route_tags import TAG_ROUTES
+from eip_arbiter.aws.routes import TAG_ROUTES
 from iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
 from needs import needed
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.route_tags import TAG_ROUTES
+from eip_arbiter.aws.routes import TAG_ROUTES
 from iam.evaluator import FOLDER, Request, evaluate
 from needs import needed
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]

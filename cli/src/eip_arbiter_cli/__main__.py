@@ -7,8 +7,8 @@ import sys
 
 import click
 
+from eip_arbiter_cli.client import CommandError, Exit
 from eip_arbiter_cli.commands import cli
-from eip_arbiter_cli.exits import CommandError, Exit
 from eip_arbiter_cli.options import Context
 
 

@@ -13,9 +13,8 @@ from typing import Any, TypeVar
 import click
 from rich.console import RenderableType
 
-from eip_arbiter_cli import tables
-from eip_arbiter_cli.exits import CommandError, Exit
-from eip_arbiter_cli.remote import MOST_NAMED, ControlPlane, named, read_config
+from eip_arbiter_cli import output
+from eip_arbiter_cli.client import MOST_NAMED, CommandError, ControlPlane, Exit, named, read_config
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 _AWS_VARIABLES = {
@@ -77,11 +76,11 @@ class Context:
         if self.wants_json:
             click.echo(json.dumps(answer, indent=2))
         else:
-            tables.show(str(answer["sentence"]) if picture is None else picture)
+            output.show(str(answer["sentence"]) if picture is None else picture)
 
     def tell(self, sentence: str, style: str = "") -> None:
         """Says something beside the answer, where no program reads that."""
-        tables.console(stderr=True).print(sentence, style=style)
+        output.console(stderr=True).print(sentence, style=style)
 
     def confirm(self, question: str, *, yes: bool, needs: str = "--yes") -> None:
         """Asks before something moves; `needs` are the options that do it without a question.

@@ -16,8 +16,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.fields import NAME_PATTERN
 from eip_contract.report import MAX_RESOURCES
+from eip_contract.validation import NAME_PATTERN
 
 DEFAULT_PATH = "/etc/eip-agent/eip-agent.conf"
 SECTION = "agent"

@@ -15,7 +15,7 @@ from eip_agent.conclude.verdicts import (
     taken_away,
 )
 from eip_agent.remember.sight import NEVER, Sight, Sighting, Word
-from eip_contract.answer import Reply
+from eip_contract.reply import Reply
 
 LAG = 10.0
 

@@ -18,9 +18,9 @@ from eip_agent.report.contents import (
 )
 from eip_agent.report.contents import news as news_of
 from eip_agent.settings import Settings
-from eip_contract.answer import Reply
+from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
-from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.state import AddressStatus, ClusterStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 WHOLE = PacemakerView(

@@ -15,8 +15,7 @@ from agent.doctor.doctor_samples import SAMPLES
 from agent.fakes import PEER, FakeNode
 from eip_agent.doctor.command import page
 from eip_agent.doctor.finding import exit_status, failure, note, ok, warning
-from eip_arbiter.looks import AlertState, CheckResult
-from eip_arbiter.problem import Problem
+from eip_arbiter.health.models import AlertState, CheckResult, Problem
 from needs import needed
 
 pytestmark = pytest.mark.long

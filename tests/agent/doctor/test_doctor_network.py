@@ -11,7 +11,7 @@ from agent.doctor.doctor_samples import SETTINGS
 from agent.doctor.test_doctor_node import known
 from agent.fakes import ME
 from eip_agent.doctor.addresses import judge_addresses, judge_network_services
-from eip_contract.state_item import NO_PRIVATE_IP
+from eip_contract.state import NO_PRIVATE_IP
 
 PAGE = (Path(__file__).parents[3] / "docs/overlay.md").read_text()
 

@@ -22,7 +22,7 @@ from eip_agent.doctor.region import try_second_way
 from eip_agent.doctor.way import Facts, judge_way
 from eip_agent.observe.metadata import Identity, Interface, MetadataService
 from eip_agent.settings import Settings
-from eip_contract.state_item import NO_PRIVATE_IP, AddressStatus, ClusterStatus
+from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus
 
 
 def test_versions() -> None:

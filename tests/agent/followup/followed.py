@@ -15,7 +15,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Sight, Word
 from eip_agent.settings import Settings
-from eip_contract.answer import UNBLOCKED, Reply
+from eip_contract.reply import UNBLOCKED, Reply
 
 
 class Pacemaker:

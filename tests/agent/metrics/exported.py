@@ -13,7 +13,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Chance, PacemakerView, Sight, Word
 from eip_agent.settings import Settings
-from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.state import AddressStatus, ClusterStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 ADDRESS = AddressStatus(

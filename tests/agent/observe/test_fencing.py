@@ -6,7 +6,7 @@ import pytest
 from agent.observe.cib_files import EIP, FENCING, Files, votes
 from agent.observe.cibs import cib, primitive, ran
 from eip_agent.remember.sight import Chance
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
 

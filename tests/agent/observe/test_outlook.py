@@ -19,8 +19,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Chance
 from eip_agent.report.contents import CHANCE_SECONDS, with_chance
 from eip_agent.settings import Settings
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import ResourceState
+from eip_contract.report import ReasonCode, ResourceState
 
 READY = {"eip": Chance(could_run=True, next_node="n2")}
 

@@ -6,7 +6,7 @@ import pytest
 from agent.observe.cib_files import APP_WITH_DB, EIP, FENCING, NOT_HERE, STOPPED, Files, votes
 from agent.observe.cibs import cib, group, primitive, ran
 from eip_agent.remember.sight import Chance
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
 

@@ -7,7 +7,7 @@ from agent.observe.cib_files import EIP, TWO_NODES, Files, votes
 from agent.observe.cibs import cib
 from eip_agent.observe.quorum import quorate_without
 from eip_agent.remember.sight import Chance
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 
 def test_a_rest_without_quorum_runs_it_nowhere(files: Files) -> None:

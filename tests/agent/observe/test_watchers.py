@@ -18,7 +18,7 @@ from eip_agent.observe.watchers import Watchers
 from eip_agent.remember.board import Board
 from eip_agent.remember.sight import Sighting, Word
 from eip_agent.settings import Settings
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 HERE, ELSEWHERE = ("203.0.113.7",), ()
 

@@ -11,7 +11,7 @@ from agent.fakes import FakeNode, wait_until
 from agent.report.test_reporter import Node
 from eip_agent.answer.shown import status_page
 from eip_agent.doctor.local import check_agent
-from eip_contract.fields import MAX_COUNTER
+from eip_contract.validation import MAX_COUNTER
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import builders
 import pytest
-from eip_arbiter.arbitrate.agreeing import SyncPlan, plan_sync
-from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
+from eip_arbiter.arbitration.discovery import SyncPlan, plan_sync
+from eip_arbiter.decision.models import Address, ClusterState, Node, Phase
 from eip_contract.report import ReportRejected
 
 NOW = builders.NOW

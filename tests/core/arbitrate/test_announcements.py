@@ -12,7 +12,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, metrics
-from eip_arbiter.arbitrate.announcing import SOURCE
+from eip_arbiter.arbitration.notifications import SOURCE
 from eip_contract.report import DETAIL_TYPE, ResourceState
 
 from lab.embedded.cloud import EmbeddedAws
@@ -127,7 +127,7 @@ class TestWhenTheBusIsAway:
     ) -> None:
         local.settle_on_n1(cluster)
         local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
-        monkeypatch.setattr("eip_arbiter.aws.announcer.SOURCE", "aws.ec2")
+        monkeypatch.setattr("eip_arbiter.aws.notifier.SOURCE", "aws.ec2")
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"

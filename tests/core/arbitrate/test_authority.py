@@ -11,10 +11,10 @@ from core.conftest import NewCluster, moving_routes
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.requests import RefusedError
-from eip_contract.answer import IN_USE_ELSEWHERE, UNBLOCKED
+from eip_contract.reply import IN_USE_ELSEWHERE, UNBLOCKED
 from eip_contract.report import ReportRejected, ResourceState
 
 

@@ -9,8 +9,8 @@ from typing import Any, cast
 import pytest
 from botocore.exceptions import ClientError
 from core.harness import Cluster
-from eip_arbiter.aws import ec2_address
-from eip_arbiter.aws.ec2_address import ElasticIpProvider
+from eip_arbiter.aws import ec2 as ec2_address
+from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 from eip_contract.report import NodeReport
 
 from lab.embedded.cloud import EmbeddedAws

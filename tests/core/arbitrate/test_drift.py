@@ -5,7 +5,7 @@ from __future__ import annotations
 from core.arbitrate.moving import moved_once_to
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -16,7 +16,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from eip_contract.report import ReportRejected, Suspect
-from eip_contract.state_item import read_status
+from eip_contract.state import read_status
 from eip_contract.vote import REFUSED, Ballot
 
 

@@ -15,7 +15,7 @@ from eip_agent.calls.errors import ErrorCode
 from eip_agent.calls.exchange import Exchange, status_in
 from eip_agent.settings import Settings
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus, read_status
+from eip_contract.state import ClusterStatus, read_status
 
 from lab.embedded.runtime import Invocation
 

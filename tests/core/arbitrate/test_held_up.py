@@ -8,7 +8,7 @@ import pytest
 from core.arbitrate.moving import ASSOCIATE, StallsAfterTheGrant
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import builders
 import pytest
-from eip_arbiter.arbitrate.intake import PER_SECOND, TELL_MS, ReportLimiter
+from eip_arbiter.arbitration.ratelimit import PER_SECOND, TELL_MS, ReportLimiter
 
 
 class Door:

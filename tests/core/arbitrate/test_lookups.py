@@ -12,7 +12,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import metrics
-from eip_arbiter.arbitrate.lookups import MOST_INSTANCES, DescribeBackoff
+from eip_arbiter.arbitration.ratelimit import MOST_INSTANCES, DescribeBackoff
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import NodeReport, ReportRejected
 

@@ -10,7 +10,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_contract.answer import UNVERIFIED
+from eip_contract.reply import UNVERIFIED
 from eip_contract.report import ResourceState
 
 

@@ -12,7 +12,7 @@ from core.arbitrate.moving import ASSOCIATE, after_the_deadline, changes_of_plac
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, messages, metrics, rules
-from eip_arbiter.decision.snapshot import ClusterState, Phase
+from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Store
 from eip_contract.report import ResourceState
 

@@ -10,7 +10,7 @@ import pytest
 from core.arbitrate.moving import after_the_deadline
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.faults import Fault

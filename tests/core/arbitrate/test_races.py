@@ -11,9 +11,9 @@ import pytest
 from core.harness import Cluster
 from core.local import Local, Told
 from core.observed import rules
-from eip_arbiter.arbitrate.arbitration import Arbiter
-from eip_arbiter.decision.snapshot import ClusterState, Phase
-from eip_arbiter.operate.operations import operate
+from eip_arbiter.api.commands import operate
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Committed
 
 from lab.embedded.cloud import EmbeddedAws

@@ -10,19 +10,19 @@ import builders
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.registering import list_removable_nodes
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.arbitration.discovery import list_removable_nodes
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.snapshot import (
+from eip_arbiter.decision.models import (
     Address,
     ClusterState,
     FailoverRequest,
     InstanceStateEvent,
     Phase,
 )
-from eip_arbiter.operate.requests import RefusedError
 from eip_arbiter.ports import Committed
 from eip_contract.report import ReportRejected
-from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, read_status
+from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 from eip_contract.report import ReportRejected
 
 from lab.embedded.cloud import EmbeddedAws

@@ -11,7 +11,7 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase
 from eip_contract.report import NodeReport, ReportRejected
 
 from lab.embedded.cloud import EmbeddedAws

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.operate.requests import RefusedError
-from eip_contract.state_item import BALLOT, REPORTS, VOTES, read_status
+from eip_arbiter.api.requests import RefusedError
+from eip_contract.state import BALLOT, REPORTS, VOTES, read_status
 from eip_contract.vote import KEPT, LENT, REFUSED, Ballot
 
 ALONE = Ballot(12, 8)

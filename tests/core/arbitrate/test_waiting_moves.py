@@ -12,10 +12,9 @@ from core.arbitrate.test_races import Meanwhile, long_running
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import CheckResult
-from eip_arbiter.widget.board import Dashboard
-from eip_arbiter.widget.picture import picture
+from eip_arbiter.dashboard.pages import Dashboard, picture
+from eip_arbiter.decision.models import Phase
+from eip_arbiter.health.models import CheckResult
 
 from lab.embedded.faults import Fault
 

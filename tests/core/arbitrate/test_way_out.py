@@ -8,11 +8,16 @@ import builders
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.moving import WAY_OUT_MS, Mover
-from eip_arbiter.decision.policy import Policy
-from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
-from eip_arbiter.floating_ips import FloatingIps
-from eip_arbiter.ports import ALREADY_ASSOCIATED, UNAUTHORIZED, Association, Ec2Error, FailureKind
+from eip_arbiter.arbitration.mover import WAY_OUT_MS, Mover
+from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
+from eip_arbiter.ports import (
+    ALREADY_ASSOCIATED,
+    UNAUTHORIZED,
+    Association,
+    Ec2Error,
+    FailureKind,
+    FloatingIps,
+)
 
 from lab.embedded.cloud import EmbeddedAws
 

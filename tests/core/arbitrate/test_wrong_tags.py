@@ -9,14 +9,13 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
-from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.aws.ec2_address import ElasticIpProvider
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_instance_tags
-from eip_arbiter.decision.snapshot import Node
-from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.decision.models import Node
 from eip_contract.report import ReportRejected
-from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, read_status
+from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
 
 from lab.embedded.cloud import EmbeddedAws
 

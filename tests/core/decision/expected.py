@@ -6,8 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from builders import N2, NOW
-from eip_arbiter.decision.outcome import Decision, Grant, Keep
-from eip_arbiter.decision.snapshot import FailoverRequest
+from eip_arbiter.decision.models import Decision, FailoverRequest, Grant, Keep
 
 
 def granted_to(decision: Decision, rule: str) -> str:

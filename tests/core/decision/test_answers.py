@@ -7,9 +7,8 @@ from typing import Any
 
 import pytest
 from builders import N1, N2, NOW, address, claiming, decided, going, holding, snapshot, standing_by
-from eip_arbiter.decision.outcome import Keep, Update
-from eip_arbiter.decision.snapshot import ClusterState, Node, Phase
-from eip_contract.answer import Reply
+from eip_arbiter.decision.models import ClusterState, Keep, Node, Phase, Update
+from eip_contract.reply import Reply
 
 MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NOW + 1_000}
 

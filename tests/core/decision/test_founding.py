@@ -19,9 +19,8 @@ from builders import (
     snapshot,
     standing_by,
 )
-from eip_arbiter.decision import members
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import Grant
+from eip_arbiter.decision import membership
+from eip_arbiter.decision.models import Grant, Membership
 
 FOUND_ON_N1 = address(holder=None, rule="")
 
@@ -30,13 +29,15 @@ FOUND_ON_N1 = address(holder=None, rule="")
 def test_only_the_real_standby_is_served_before_the_second_report(
     number: int, is_served: bool
 ) -> None:
-    known = members.update_membership(snapshot(dead(), at=FOUND_ON_N1), node_report(1, peers=(N2,)))
+    known = membership.update_membership(
+        snapshot(dead(), at=FOUND_ON_N1), node_report(1, peers=(N2,))
+    )
     later = replace(snapshot(dead(), claiming(number, node_name="n2")), membership=known)
     assert isinstance(decided(later), Grant) == is_served
 
 
 def test_a_holder_whose_standby_is_down_founds_the_cluster() -> None:
-    assert members.update_membership(snapshot(dead()), node_report(1, peers=(N2,))).members == (
+    assert membership.update_membership(snapshot(dead()), node_report(1, peers=(N2,))).members == (
         N1,
         N2,
     )
@@ -44,8 +45,8 @@ def test_a_holder_whose_standby_is_down_founds_the_cluster() -> None:
 
 def test_copies_that_report_first_found_nothing() -> None:
     copies = snapshot(claiming(3), standing_by(4), at=FOUND_ON_N1)
-    assert not members.update_membership(copies, node_report(3, peers=(instance_id(4),))).members
-    assert not members.update_membership(copies, node_report(4, peers=(N3,))).members
+    assert not membership.update_membership(copies, node_report(3, peers=(instance_id(4),))).members
+    assert not membership.update_membership(copies, node_report(4, peers=(N3,))).members
 
 
 @pytest.mark.parametrize(("other_holder", "expected"), [(N1, (N1, N2)), (N3, (N3,))])
@@ -59,4 +60,4 @@ def test_copies_become_the_members_only_with_the_last_address(
     both = replace(
         snapshot(dead(), holding(3)), addresses=addresses, membership=Membership((N1, N2))
     )
-    assert members.update_membership(both, node_report(3)).members == expected
+    assert membership.update_membership(both, node_report(3)).members == expected

@@ -19,8 +19,7 @@ from builders import (
     standing_by,
 )
 from core.decision.expected import granted_to, kept, order
-from eip_arbiter.decision.outcome import Grant, Resume, Update
-from eip_arbiter.decision.snapshot import Address, ClusterState, Node, Phase
+from eip_arbiter.decision.models import Address, ClusterState, Grant, Node, Phase, Resume, Update
 from eip_contract.report import RequestProgress
 
 

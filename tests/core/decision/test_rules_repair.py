@@ -6,8 +6,7 @@ from dataclasses import replace
 
 from builders import N1, N2, NOW, address, claiming, dead, decided, holding, snapshot, standing_by
 from core.decision.expected import granted_to, kept
-from eip_arbiter.decision.outcome import Resume
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Phase, Resume
 
 
 class TestR030AndR031Moving:

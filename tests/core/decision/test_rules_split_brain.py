@@ -6,8 +6,7 @@ from dataclasses import replace
 
 from builders import N2, NOW, address, claiming, dead, decided, holding, refused, snapshot
 from core.decision.expected import granted_to, kept
-from eip_arbiter.decision.outcome import Update
-from eip_arbiter.decision.snapshot import ClusterState
+from eip_arbiter.decision.models import ClusterState, Update
 
 
 class TestR071QuorateSide:

@@ -20,11 +20,9 @@ from builders import (
     node,
     snapshot,
 )
-from eip_arbiter.decision import decide, wrong_moves
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.outcome import Grant, Keep
-from eip_arbiter.decision.policy import DAY_MS, HOUR_MS
-from eip_arbiter.decision.snapshot import ClusterState, Takeover
+from eip_arbiter.decision import decide, liveness
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import DAY_MS, HOUR_MS, ClusterState, Grant, Keep, Takeover
 from eip_arbiter.decision.transition import apply_change, confirm_move
 from eip_contract.report import ResourceState
 
@@ -184,11 +182,11 @@ def test_late_heartbeats_give_the_thief_no_more() -> None:
     ],
 )
 def test_only_a_wrong_move_costs_patience(taken: Takeover, allowed_ms: int) -> None:
-    at = address(takeovers={N1[wrong_moves.SHORT_ID]: taken})
+    at = address(takeovers={N1[liveness.SHORT_ID]: taken})
     case = RuleContext(snapshot(holding(), claiming(), at=at), at, POLICY, NOW)
     assert case.allowed_silence_ms(claiming()) == allowed_ms
 
 
 def test_a_move_off_an_unreadable_pacemaker_is_never_wrong() -> None:
     state = snapshot(holding(pacemaker_state="unknown"), claiming())
-    assert not wrong_moves.record_takeover(state, address(), NOW)
+    assert not liveness.record_takeover(state, address(), NOW)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 from builders import N1, N2, NOW, POLICY, address, claiming, dead, decided, refused, snapshot
-from eip_arbiter.decision.outcome import Grant, ReportVersion, Update
-from eip_arbiter.decision.snapshot import Phase
+from eip_arbiter.decision.models import Grant, Phase, ReportVersion, Update
 from eip_arbiter.decision.transition import InvariantViolatedError, apply_change, confirm_move
 
 SEEN = (ReportVersion(N2, 1, 102),)

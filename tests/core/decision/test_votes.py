@@ -20,10 +20,9 @@ from builders import (
     snapshot,
     standing_by,
 )
-from eip_arbiter.decision.outcome import Grant, ReportVersion
-from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Node
-from eip_arbiter.decision.votes import decide_vote
-from eip_contract.reason_code import ReasonCode
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Grant, Node, ReportVersion
+from eip_arbiter.decision.quorum_device import decide_vote
+from eip_contract.report import ReasonCode
 from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
 
 WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)

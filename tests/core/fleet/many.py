@@ -8,7 +8,7 @@ from copy import deepcopy
 from typing import Any
 
 from core.harness import Cluster
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbMemory
 
 Item = dict[str, Any]
 AT_ONCE = 25

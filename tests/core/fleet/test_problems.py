@@ -24,13 +24,11 @@ from builders import (
     standing_by,
 )
 from core.widget.in_memory import Clusters
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import ClusterState, FailoverRequest, Node, Phase
-from eip_arbiter.decision.words import quote_untrusted
-from eip_arbiter.fleet.clusters import ClusterHealth, ClusterRecord, HealthChecker
-from eip_arbiter.looks import CheckResult, Ec2Findings
-from eip_contract.reason_code import ReasonCode
-from eip_contract.report import ResourceState
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membership, Node, Phase
+from eip_arbiter.health.models import CheckResult, Ec2Findings
+from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
+from eip_arbiter.text import quote_untrusted
+from eip_contract.report import ReasonCode, ResourceState
 from eip_contract.vote import KEPT, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st

@@ -10,11 +10,10 @@ import boto3
 import pytest
 from core.harness import Cluster
 from core.local import Local
+from eip_arbiter.api.queries import ASKING_MS, Inspection
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.operate.checkup import ASKING_MS
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.settings import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
+from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -13,11 +13,11 @@ from core.arbitrate.moving import ASSOCIATE
 from core.harness import Cluster
 from core.local import Local, client
 from core.watch.watched import Watched
+from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.clients import EC2_CONFIG
-from eip_arbiter.aws.ec2_address import ElasticIpProvider
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import Ec2Error
-from eip_contract.answer import EC2_DENIED, Reply
+from eip_contract.reply import EC2_DENIED, Reply
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import NodeReport, ReportRejected
 
 pytestmark = pytest.mark.long

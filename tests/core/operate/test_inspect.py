@@ -10,11 +10,11 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import writable
-from eip_arbiter.arbitrate.narrating import format_timestamp
-from eip_arbiter.fleet.times import format_time
-from eip_arbiter.looks import CheckResult, Ec2Findings
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.arbitration.history import format_timestamp
+from eip_arbiter.health.models import CheckResult, Ec2Findings
+from eip_arbiter.text import format_time
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -10,12 +10,11 @@ import pytest
 from core.fleet.many import Item, fleet
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.assembly import now_ms
-from eip_arbiter.aws import dynamodb_fleet
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.fleet.clusters import HealthChecker
-from eip_arbiter.operate.inspecting import USUAL_CLUSTERS
+from eip_arbiter.api.queries import USUAL_CLUSTERS
+from eip_arbiter.app import now_ms
+from eip_arbiter.aws import fleet_store
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
+from eip_arbiter.health.problems import HealthChecker
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -110,7 +109,7 @@ class Throttled:
 def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     settled: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dynamodb_fleet, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(fleet_store, "PAUSE_SECONDS", 0)
     throttled: Any = Throttled(local.dynamodb, times=1)
     with fleet(settled, ["a", "b"]):
         reads = list(DynamoDbFleetStore(throttled, settled.table_name).read_clusters(["a", "b"]))

@@ -12,8 +12,8 @@ from core.conftest import NewCluster
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, refused
+from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.transition import REMEMBERED_ORDERS
-from eip_arbiter.operate.requests import RefusedError
 from eip_contract.report import ResourceState
 
 from lab.embedded.cloud import EmbeddedAws

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.outcomes import RequestWaiter
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.failover import RequestWaiter
+from eip_arbiter.api.queries import Inspection
 from eip_contract.report import NodeReport, RequestProgress
 
 pytestmark = pytest.mark.long

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.requests import TRIES, RefusedError
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.requests import TRIES, RefusedError
 
 pytestmark = pytest.mark.long
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.requests import RefusedError
-from eip_contract.reason_code import ReasonCode
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import RefusedError
+from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
 

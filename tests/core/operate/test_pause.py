@@ -6,9 +6,9 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, rules
-from eip_arbiter.arbitrate.narrating import format_timestamp
-from eip_arbiter.operate.inspecting import Inspection
-from eip_arbiter.operate.requests import RefusedError
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.arbitration.history import format_timestamp
 
 
 def test_nothing_moves_while_paused_and_resume_decides_at_once(cluster: Cluster) -> None:

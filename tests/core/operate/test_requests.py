@@ -11,9 +11,9 @@ from builders import address, snapshot
 from core.harness import Cluster
 from core.local import Local
 from core.observed import refused
-from eip_arbiter.operate.operations import operate
-from eip_arbiter.operate.requests import RefusedError, find_address
-from eip_contract.fields import format_untrusted
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.requests import RefusedError, find_address
+from eip_contract.validation import format_untrusted
 
 from lab.embedded.cloud import EmbeddedAws
 

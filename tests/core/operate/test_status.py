@@ -6,8 +6,8 @@ from datetime import datetime
 
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.narrating import format_timestamp
-from eip_arbiter.operate.orders import ORDER_MS
+from eip_arbiter.api.failover import ORDER_MS
+from eip_arbiter.arbitration.history import format_timestamp
 
 from lab.embedded.cloud import EmbeddedAws
 

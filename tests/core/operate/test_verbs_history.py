@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from core.harness import Cluster
-from eip_arbiter.arbitrate.narrating import ALL_RESOURCES
+from eip_arbiter.arbitration.history import ALL_RESOURCES
 
 pytestmark = pytest.mark.long
 

@@ -9,12 +9,10 @@ from core.harness import Cluster
 from core.local import Local
 from core.observed import lines, metrics
 from core.watch.watched import CALM, Forgetful, Watched
-from eip_arbiter.aws.dynamodb_fleet import CLUSTERS_PER_READ
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import AlertState, CheckResult, Ec2Findings
+from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbMemory
+from eip_arbiter.decision.models import Phase
+from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings, Problem
 from eip_arbiter.ports import Ec2Error
-from eip_arbiter.problem import Problem
 
 from lab.embedded.cloud import EmbeddedAws
 

@@ -8,14 +8,21 @@ from typing import Any, cast
 import pytest
 from builders import NOW, POLICY, address, snapshot
 from core.watch.watched import OnlyOne, Watched
-from eip_arbiter.aws import dynamodb_watch
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.snapshot import Phase
-from eip_arbiter.looks import Ec2Findings
+from eip_arbiter.aws import fleet_store
+from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Phase
+from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.ports import Ec2Error, FailureKind
-from eip_arbiter.watch.rehearsing import DRY_RUNS_PER_MINUTE, DryRunBudget
-from eip_arbiter.watch.watching import DRY_MS, IN_TURN, STUCK_MS, _in_turn, _is_moving
+from eip_arbiter.reconciler.loop import (
+    DRY_MS,
+    DRY_RUNS_PER_MINUTE,
+    IN_TURN,
+    STUCK_MS,
+    DryRunBudget,
+    _in_turn,
+    _is_moving,
+)
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -103,7 +110,7 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
 ) -> None:
     table = watched.cluster.table_name
     memory = DynamoDbMemory(watched.local.dynamodb, table)
-    monkeypatch.setattr(dynamodb_watch, "IDS_PER_ITEM", 20)
+    monkeypatch.setattr(fleet_store, "IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
     memory.save_cluster_ids(ids)
     assert memory.list_cluster_ids() == ids

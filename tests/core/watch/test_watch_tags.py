@@ -9,9 +9,9 @@ import pytest
 from core.harness import Cluster
 from core.local import Local
 from core.watch.watched import Watched
+from eip_arbiter.api.queries import Inspection
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.snapshot import Node, Phase
-from eip_arbiter.operate.inspecting import Inspection
+from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected, ResourceState
 

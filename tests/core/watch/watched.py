@@ -8,16 +8,13 @@ from typing import Any
 
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.arbitrate.announcing import HEARTBEAT, Notification
-from eip_arbiter.aws.dynamodb_fleet import DynamoDbFleetStore
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.aws.ec2_kinds import Kinds
-from eip_arbiter.fleet.clusters import FleetReader
-from eip_arbiter.handlers.reconciler import ReconcilerHandler
-from eip_arbiter.looks import CheckResult
+from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
+from eip_arbiter.aws.ec2 import Ec2, Kinds
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.problems import FleetReader
 from eip_arbiter.ports import TagScan
-from eip_arbiter.watch.watching import Reconciler
+from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
 from lambda_context import FakeLambdaContext
 
 CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}

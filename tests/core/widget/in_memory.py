@@ -8,12 +8,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from builders import N1, N2, N3, NOW, POLICY, address, holding, refused, snapshot, standing_by
-from eip_arbiter.decision.history import HistoryFacts
-from eip_arbiter.decision.snapshot import FailoverRequest, HistoryEntry, Node
-from eip_arbiter.fleet.clusters import ClusterRecord, HealthChecker
-from eip_arbiter.looks import CheckResult, ProbeResult
-from eip_arbiter.widget.board import Dashboard
-from eip_contract.reason_code import ReasonCode
+from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord, HealthChecker
+from eip_contract.report import ReasonCode
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
 ZONES = {N1: "eu-central-1a", N2: "eu-central-1b", N3: "eu-central-1c"}

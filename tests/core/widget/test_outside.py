@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.widget.board import Dashboard
+from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.dashboard.pages import Dashboard
 
 pytestmark = pytest.mark.long
 

@@ -23,14 +23,13 @@ from core.widget.in_memory import (
     waits,
     well,
 )
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.snapshot import HistoryEntry
-from eip_arbiter.fleet.clusters import ClusterRecord
+from eip_arbiter.dashboard.components import STYLE
+from eip_arbiter.dashboard.pages import FEW, MOST_ROWS
+from eip_arbiter.dashboard.pages import labels as labels_of_nodes
+from eip_arbiter.decision.models import HistoryEntry, Membership
+from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
-from eip_arbiter.widget.overview import FEW, MOST_ROWS
-from eip_arbiter.widget.picture import labels as labels_of_nodes
-from eip_arbiter.widget.style import STYLE
-from eip_contract.fields import NAME_PATTERN
+from eip_contract.validation import NAME_PATTERN
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

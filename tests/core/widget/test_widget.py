@@ -11,10 +11,9 @@ import pytest
 from core.fleet.many import fleet
 from core.harness import Cluster
 from core.local import Local
-from eip_arbiter.aws.dynamodb_watch import DynamoDbMemory
-from eip_arbiter.looks import AlertState, CheckResult, Ec2Findings
-from eip_arbiter.problem import AT_RISK, Problem
-from eip_arbiter.widget.board import DESCRIPTION, Dashboard
+from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
+from eip_arbiter.health.models import AT_RISK, AlertState, CheckResult, Ec2Findings, Problem
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.widget_page import ACTION, cleaned

@@ -16,9 +16,13 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from eip_contract.document import parse_json_object
-from eip_contract.fields import INSTANCE_ID_PATTERN, MAX_COUNTER, TEXT_PATTERN
 from eip_contract.report import DETAIL_TYPE, NodeReport, ReportRejected, parse_report
+from eip_contract.validation import (
+    INSTANCE_ID_PATTERN,
+    MAX_COUNTER,
+    TEXT_PATTERN,
+    parse_json_object,
+)
 
 _LAST_MS_OF_A_SECOND = 999
 SOURCE_PREFIX = "eip-arbiter.node/"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from eip_contract.fields import MAX_COUNTER, Validator
+from eip_contract.validation import MAX_COUNTER, Validator
 
 LENT, KEPT, RECALLED, REFUSED = "lent", "kept", "recalled", "refused"
 """It has the vote while it is heard; even while it is not; is to give it back; another has it."""

@@ -15,10 +15,15 @@ from typing import Any, Protocol
 
 from eip_contract.report import NodeReport
 
-from eip_arbiter.decision.membership import Membership
-from eip_arbiter.decision.outcome import ReportVersion
-from eip_arbiter.decision.snapshot import Address, ClusterState, HistoryEntry, Node
-from eip_arbiter.decision.votes import VoteDecision
+from eip_arbiter.decision.models import (
+    Address,
+    ClusterState,
+    HistoryEntry,
+    Membership,
+    Node,
+    ReportVersion,
+)
+from eip_arbiter.decision.quorum_device import VoteDecision
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,3 +309,62 @@ class Telemetry(Protocol):
 
     def failed(self, sentence: str, **fields: Any) -> None:
         """Something that a person has to look at if it stays."""
+
+
+# The port that moves addresses: `arbitrate` calls it, and `aws` has each kind behind it.
+
+
+class FloatingIps(Protocol):
+    """The calls that move an address, of whichever kind. Each raises `MoveFailedError`."""
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,
+        instance_id: str = "",
+        /,
+        *,
+        take: bool = True,
+        told: bool = False,
+    ) -> str:
+        """Puts the address there; returns the association id.
+
+        `instance_id`: as `Node.sole_instance`, another name for the same place.
+        `take`: from wherever it is. Else EC2 refuses it where the address is anywhere by then.
+        `told`: what EC2's descriptions show to be done was done under this grant.
+        """
+
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
+    ) -> str | None:
+        """Return the code with which EC2 would refuse `associate`, or None if it would accept it.
+
+        Raises:
+            MoveFailedError: The dry run was throttled or got no definite response.
+        """
+
+    def disassociate(self, association_id: str) -> None:
+        """Removes this association only; one that is gone already is no error."""
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        """Where EC2 says that the address is, asked after so long."""
+
+
+# What each Lambda function does with one event.
+#
+# The modules in `functions/` create the AWS clients and pass them to these handlers. The tests and
+# the simulation call the same handlers with fakes, so they cannot wire the product differently.
+
+
+class LambdaContext(Protocol):
+    """The parts of Lambda's context object that the handlers use.
+
+    See https://docs.aws.amazon.com/lambda/latest/dg/python-context.html
+    """
+
+    aws_request_id: str
+    invoked_function_arn: str
+
+    def get_remaining_time_in_millis(self) -> int:
+        """Return the milliseconds until Lambda ends the invocation."""

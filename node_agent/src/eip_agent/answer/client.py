@@ -8,8 +8,7 @@ import socket
 from collections.abc import Iterator
 from typing import Any
 
-from eip_contract.document import PARSE_ERRORS, parse_json_object
-from eip_contract.fields import MAX_COUNTER
+from eip_contract.validation import MAX_COUNTER, PARSE_ERRORS, parse_json_object
 
 from eip_agent.answer.errors import RequestError
 from eip_agent.calls.sockets import read_until

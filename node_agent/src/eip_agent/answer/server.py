@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from syslog import LOG_WARNING
 from typing import Any, Callable
 
-from eip_contract.document import parse_json_object
+from eip_contract.validation import parse_json_object
 
 from eip_agent.answer.errors import RequestError, build_error_response
 from eip_agent.calls.outcome import Outcome

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from eip_contract.state_item import SETTLED
+from eip_contract.state import SETTLED
 
 from eip_agent.answer.client import answer_to
 from eip_agent.answer.troubles import troubles

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
-from eip_contract.document import parse_json_object
+from eip_contract.validation import parse_json_object
 
 from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
 from eip_agent.calls.errors import ErrorCode, classify_aws_error, classify_function_error

@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
-from eip_contract.document import PARSE_ERRORS
 from eip_contract.report import DETAIL_TYPE, NodeReport
-from eip_contract.state_item import (
+from eip_contract.state import (
     CHECK_SORT_KEY,
     FINDINGS,
     STATE_SORT_KEY,
@@ -17,6 +16,7 @@ from eip_contract.state_item import (
     cluster_partition_key,
     read_status,
 )
+from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.calls.aws import Clock, Endpoint, Keys
 from eip_agent.calls.channel import ExchangeError

@@ -5,7 +5,7 @@ Its only witness is the metadata service, which may lag behind EC2.
 
 from __future__ import annotations
 
-from eip_contract.state_item import SETTLED, AddressStatus
+from eip_contract.state import SETTLED, AddressStatus
 
 from eip_agent.remember.sight import NEVER, Sight, Sighting
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.answer import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
-from eip_contract.state_item import SETTLED, AddressStatus
+from eip_contract.reply import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
+from eip_contract.state import SETTLED, AddressStatus
 
 from eip_agent.conclude import unheard
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, holder_runs_it, lost_peers

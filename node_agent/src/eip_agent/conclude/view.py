@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_contract.state_item import AddressStatus
+from eip_contract.state import AddressStatus
 
 from eip_agent.remember.sight import Sight
 

@@ -9,7 +9,7 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 from eip_agent.answer.troubles import wrong_with
 from eip_agent.calls.commands import COMMAND_SECONDS, ended

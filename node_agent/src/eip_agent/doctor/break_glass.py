@@ -13,9 +13,9 @@ import shlex
 import time
 from collections.abc import Collection, Mapping
 
-from eip_contract.by_hand import clear_command, move_command, start_command
-from eip_contract.fields import IPV4_PATTERN, NAME_PATTERN
-from eip_contract.state_item import NO_PRIVATE_IP
+from eip_contract.manual_commands import clear_command, move_command, start_command
+from eip_contract.state import NO_PRIVATE_IP
+from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN
 
 from eip_agent.answer.client import NoAnswerError, answer_to
 from eip_agent.answer.shown import printable

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 from eip_agent.calls.aws import Clock, Credentials, Endpoint, Keys
 from eip_agent.calls.channel import Channel, ExchangeError

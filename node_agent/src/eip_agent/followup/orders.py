@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 
 from eip_contract.report import RequestProgress
-from eip_contract.state_item import AddressStatus
+from eip_contract.state import AddressStatus
 
 from eip_agent.calls.commands import Run, Say
 from eip_agent.conclude.verdicts import is_seen_now

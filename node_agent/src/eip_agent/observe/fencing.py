@@ -13,7 +13,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 from typing import Optional
 
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 from eip_agent.calls.commands import NoAnswerError, ask
 from eip_agent.observe.cib import parsed

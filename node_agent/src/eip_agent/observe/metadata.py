@@ -12,8 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from eip_contract.document import parse_json_object
-from eip_contract.fields import INSTANCE_ID_PATTERN, IPV4_PATTERN
+from eip_contract.validation import INSTANCE_ID_PATTERN, IPV4_PATTERN, parse_json_object
 
 from eip_agent.calls.aws import Clock, Credentials
 from eip_agent.calls.channel import Channel, ExchangeError

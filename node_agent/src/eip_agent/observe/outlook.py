@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Callable
 
-from eip_contract.fields import NAME_PATTERN
+from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError
 from eip_agent.calls.outcome import Outcome

@@ -9,7 +9,7 @@ import dataclasses
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 
-from eip_contract.fields import INSTANCE_ID_PATTERN, NAME_PATTERN
+from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
 from eip_agent.observe.roles import OPERATION, UNDER_WAY, base_name, is_true, state_on, ways_in
 from eip_agent.remember.sight import PacemakerView

@@ -11,8 +11,8 @@ import dataclasses
 import re
 from collections.abc import Iterable, Mapping
 
-from eip_contract.fields import NAME_PATTERN
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
+from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.calls.commands import NoAnswerError, ask
 from eip_agent.observe.cib import Cib, ClusterTooLargeError, parsed

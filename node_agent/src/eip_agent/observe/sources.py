@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from eip_contract.report import NodeReport
-from eip_contract.state_item import ClusterStatus
+from eip_contract.state import ClusterStatus
 
 from eip_agent.observe.metadata import InstanceMetadata, Keyring
 from eip_agent.remember.sight import PacemakerView

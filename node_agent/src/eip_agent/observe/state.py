@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from syslog import LOG_WARNING
 from typing import Callable
 
-from eip_contract.state_item import SETTLED, ClusterStatus
+from eip_contract.state import SETTLED, ClusterStatus
 
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 from eip_agent.remember.board import Board

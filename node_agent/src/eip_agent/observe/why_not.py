@@ -11,7 +11,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from eip_contract.reason_code import ReasonCode
+from eip_contract.report import ReasonCode
 
 from eip_agent.observe.pacemaker import options_of
 from eip_agent.observe.roles import base_name, is_unpromoted, top_of

@@ -10,8 +10,8 @@ import os
 from dataclasses import dataclass
 from typing import Callable
 
-from eip_contract.document import PARSE_ERRORS
-from eip_contract.state_item import ClusterStatus, read_status
+from eip_contract.state import ClusterStatus, read_status
+from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.remember.board import Board
 from eip_agent.remember.memory import REAL_FILES, Files

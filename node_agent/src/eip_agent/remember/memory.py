@@ -13,7 +13,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any
 
-from eip_contract.document import parse_json_object
+from eip_contract.validation import parse_json_object
 
 from eip_agent.remember.sight import Word
 

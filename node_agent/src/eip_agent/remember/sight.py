@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.answer import Reply
-from eip_contract.fields import NAME_PATTERN
-from eip_contract.reason_code import ReasonCode
-from eip_contract.state_item import AddressStatus, ClusterStatus
+from eip_contract.reply import Reply
+from eip_contract.report import ReasonCode
+from eip_contract.state import AddressStatus, ClusterStatus
+from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import Ballot
 
 NEVER = float("-inf")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
-from eip_contract.fields import NAME_PATTERN
 from eip_contract.report import NodeReport, ResourceState
-from eip_contract.state_item import SETTLED, AddressStatus
+from eip_contract.state import SETTLED, AddressStatus
+from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it, resource_state

@@ -6,7 +6,6 @@ import dataclasses
 from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
 
-from eip_contract.fields import MAX_COUNTER
 from eip_contract.report import (
     MAX_NODES,
     MAX_PUBLIC_IPS,
@@ -15,6 +14,7 @@ from eip_contract.report import (
     ResourceState,
     Suspect,
 )
+from eip_contract.validation import MAX_COUNTER
 
 from eip_agent.conclude import view
 from eip_agent.remember.sight import NEVER

@@ -2,24 +2,366 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import TYPE_CHECKING
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from ipaddress import IPv4Address
+from typing import TYPE_CHECKING, Any, Protocol
 
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
-from eip_arbiter.aws.ec2_address import ElasticIpProvider
-from eip_arbiter.aws.ec2_calls import call_once, call_paginated
-from eip_arbiter.aws.ec2_instances import node_of
-from eip_arbiter.aws.ec2_kinds import AddressProvider, Kinds
-from eip_arbiter.aws.tags import TAG_CLUSTER
-from eip_arbiter.decision.snapshot import Address, Node
-from eip_arbiter.ports import Ec2Error, TaggedAddresses
-from eip_arbiter.settings import Settings
+from eip_arbiter.aws.clients import (
+    EC2_CONFIG,
+    EC2_ROUTE_READ_CONFIG,
+    call_dry_run,
+    call_once,
+    call_paginated,
+    call_with_retry,
+)
+from eip_arbiter.aws.tags import (
+    DEFAULT_RESOURCE,
+    TAG_CLUSTER,
+    TAG_INTERFACE,
+    TAG_NOFAILOVER,
+    TAG_PRIORITY,
+    TAG_PRIVATE_IP_INDEX,
+    TAG_RESOURCE,
+    TAG_SERVE_WITHOUT,
+    TAG_STACK,
+    read_boolean,
+    read_integer,
+    tags_to_dict,
+    validate_address_tags,
+    validate_instance_tags,
+    validate_stack_tag,
+)
+from eip_arbiter.config import EC2_RETRY_WINDOW_SECONDS, Settings
+from eip_arbiter.decision.models import ELASTIC_IP, Address, Node
+from eip_arbiter.ports import (
+    DEADLINE_TOO_NEAR,
+    ROUTES_NOT_CHANGED,
+    UNAUTHORIZED,
+    Association,
+    Ec2Error,
+    FailureKind,
+    FloatingIps,
+    TaggedAddresses,
+    TagScan,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from botocore.config import Config
     from mypy_boto3_ec2 import EC2Client
+    from mypy_boto3_ec2.type_defs import (
+        AddressTypeDef,
+        InstanceNetworkInterfaceTypeDef,
+        InstanceTypeDef,
+    )
 
-    from eip_arbiter.aws.route_clients import Ec2ClientFactory
+    from eip_arbiter.aws.routes import Ec2ClientFactory
+
+# The kinds of address that EC2 has, behind one port: an id tells by itself whose it is.
+
+
+class AddressProvider(FloatingIps, Protocol):
+    """One kind: the calls that move it, and those that only look.
+
+    Each call raises `MoveFailedError` if EC2 refuses it or does not answer in time.
+    """
+
+    name: str
+    """As `decision.snapshot.Address.kind` has it."""
+
+    def knows(self, any_id: str) -> bool:
+        """Whether an address or association with this id is of this kind."""
+
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
+        """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
+
+
+class Kinds:
+    """All of them as one."""
+
+    def __init__(self, *kinds: AddressProvider) -> None:
+        self._kinds = kinds
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,
+        instance_id: str = "",
+        *,
+        take: bool = True,
+        told: bool = False,
+    ) -> str:
+        """As `FloatingIps`."""
+        place = interface_id, private_ip, instance_id
+        return self._of(allocation_id).associate(allocation_id, *place, take=take, told=told)
+
+    def disassociate(self, association_id: str) -> None:
+        """As `FloatingIps`."""
+        self._of(association_id).disassociate(association_id)
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        """As `FloatingIps`."""
+        return self._of(allocation_id).locate(allocation_id, after_ms)
+
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
+    ) -> str | None:
+        """As `Kind`."""
+        return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip, instance_id)
+
+    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
+        """The tagged addresses of all kinds; of one cluster if it is named.
+
+        Trouble with one kind must not stop the clusters that have only others.
+
+        Raises:
+            MoveFailedError: EC2 told of none of the kinds.
+        """
+        clusters: dict[str, TaggedAddresses] = {}
+        failed: dict[str, Ec2Error] = {}
+        for kind in self._kinds:
+            try:
+                found = kind.tagged(cluster_id)
+            except Ec2Error as error:
+                failed[kind.name] = error
+                continue
+            for cluster, tagged in found.items():
+                before = clusters.get(cluster, TaggedAddresses())
+                clusters[cluster] = TaggedAddresses(
+                    (*before.addresses, *tagged.addresses),
+                    {**before.associations, **tagged.associations},
+                )
+        if len(failed) == len(self._kinds):
+            raise next(iter(failed.values()))
+        return TagScan(clusters, {kind: str(error) for kind, error in failed.items()})
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
+        """As `Kind`, of all kinds together."""
+        return [each for kind in self._kinds for each in kind.check_reachability(cluster_id)]
+
+    def _of(self, any_id: str) -> AddressProvider:
+        for kind in self._kinds:
+            if kind.knows(any_id):
+                return kind
+        text = f"{any_id} is an overlay address, and OverlayAddresses of this stack is not yes"
+        raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)
+
+
+# Elastic IPs in EC2.
+#
+# Disassociation goes by association id only: an old id cannot remove somebody's new association. An
+# association is one call with AllowReassociation, so the address is never with nobody.
+#
+# EC2 knows an instance with one interface by either id, and asks IAM about the tags of what the
+# call names. By the instance, the interface needs no tag. By the interface, an instance that lost
+# its tag still gets the address. AWS promises neither, so where one is refused the other is tried.
+
+
+class ElasticIpProvider:
+    """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`."""
+
+    def __init__(self, client: EC2Client, stack: str = "") -> None:
+        self._client, self._stack = client, stack
+        self._refused_at: dict[str, float] = {}
+
+    name = ELASTIC_IP
+
+    def knows(self, any_id: str) -> bool:
+        """Whether it is the id of an Elastic IP, or of an association of one."""
+        return any_id.startswith("eip")
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,
+        instance_id: str = "",
+        *,
+        take: bool = True,
+        told: bool = False,  # noqa: ARG002 - one call does all of it
+    ) -> str:
+        """One AssociateAddress, or one by each name; EC2 takes the address off its old place."""
+        call = partial(self._call, allocation_id, private_ip, AllowReassociation=take)
+        again_until, errors = time.monotonic() + EC2_RETRY_WINDOW_SECONDS, list[Ec2Error]()
+        for name in self._names(interface_id, instance_id):
+            if errors and time.monotonic() > again_until:
+                if name in self._refused_at:
+                    break
+                text = f"no time is left to try by {name} after {errors[0]}"
+                raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
+            try:
+                answer = call(name, call_once if errors else call_with_retry)
+            except Ec2Error as error:
+                if not error.is_denial:
+                    raise
+                self._refused_at[name] = time.monotonic()
+                errors.append(error)
+                continue
+            self._refused_at.pop(name, None)
+            return str(answer["AssociationId"])
+        raise min(errors, key=lambda error: error.code == UNAUTHORIZED)
+
+    def _names(self, *ids: str) -> list[str]:
+        """The ids in the order to try: the instance first, unless it was refused more recently."""
+        return sorted(filter(None, reversed(ids)), key=lambda i: self._refused_at.get(i, 0.0))
+
+    def _call(
+        self, allocation_id: str, private_ip: str, name: str, how: Callable[..., Any], **more: bool
+    ) -> Any:
+        by = {"InstanceId" if name.startswith("i-") else "NetworkInterfaceId": name}
+        place = {"AllocationId": allocation_id, "PrivateIpAddress": private_ip, **by}
+        return how(self._client.associate_address, **place, **more)
+
+    def disassociate(self, association_id: str) -> None:
+        """One DisassociateAddress; an association that is gone was removed before."""
+        try:
+            call_with_retry(self._client.disassociate_address, AssociationId=association_id)
+        except Ec2Error as error:
+            if error.code != "InvalidAssociationID.NotFound":
+                raise
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        """One DescribeAddresses, which may lag behind an association."""
+        time.sleep(after_ms / 1000)
+        answer = call_with_retry(self._client.describe_addresses, AllocationIds=[allocation_id])
+        return _association(answer["Addresses"][0])
+
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
+    ) -> str | None:
+        """One AssociateAddress with DryRun, or one by each name."""
+        call, codes = partial(self._call, allocation_id, private_ip, AllowReassociation=True), []
+        for name in self._names(interface_id, instance_id):
+            code: str | None = call(name, call_dry_run)
+            if code is None:
+                return None
+            if code == UNAUTHORIZED:
+                self._refused_at[name] = time.monotonic()
+            codes.append(code)
+        return min(codes, key=lambda code: code == UNAUTHORIZED)
+
+    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """One DescribeAddresses by tag."""
+        wanted = {"Name": "tag-key", "Values": [TAG_CLUSTER]}
+        if cluster_id is not None:
+            wanted = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
+        answer = call_once(self._client.describe_addresses, Filters=[wanted])
+        of_cluster: dict[str, list[AddressTypeDef]] = {}
+        for found in answer["Addresses"]:
+            of_cluster.setdefault(tags_to_dict(found.get("Tags", []))[TAG_CLUSTER], []).append(
+                found
+            )
+        return {
+            cluster: TaggedAddresses(
+                tuple(_address(each, self._stack) for each in found),
+                {each["AllocationId"]: _association(each) for each in found},
+            )
+            for cluster, found in of_cluster.items()
+        }
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002 - as `Kind`
+        """Nothing: the whole Internet reaches an Elastic IP."""
+        return []
+
+
+def public_ip(described: Mapping[str, Any]) -> str:
+    """The address that clients use; in a Wavelength Zone it is the carrier's."""
+    return str(described.get("PublicIp") or described.get("CarrierIp", ""))
+
+
+def _address(found: AddressTypeDef, stack: str) -> Address:
+    tags = tags_to_dict(found.get("Tags", []))
+    tag_it = f"aws ec2 create-tags --resources {found['AllocationId']} --tags"
+    return Address(
+        resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
+        allocation_id=found["AllocationId"],
+        ip=public_ip(found),
+        private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
+        serve_without=read_boolean(tags, TAG_SERVE_WITHOUT, default=True),
+        stack_tag_advice="" if TAG_STACK in tags else f"{tag_it} Key={TAG_STACK},Value={stack}",
+        tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
+        association_id=found.get("AssociationId") or None,
+        interface_id=found.get("NetworkInterfaceId") or None,
+    )
+
+
+def _association(found: AddressTypeDef) -> Association | None:
+    if not found.get("AssociationId"):
+        return None
+    return Association(
+        association_id=found["AssociationId"],
+        interface_id=found.get("NetworkInterfaceId", ""),
+        private_ip=found.get("PrivateIpAddress", ""),
+    )
+
+
+# What EC2 says of instances: which cluster one is tagged for, and the facts that count there.
+
+_AWS = "amazon"
+
+
+def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
+    """The cluster of an instance, "" without the tag, and its facts; None without an interface."""
+    tags = tags_to_dict(instance.get("Tags", []))
+    interfaces = instance.get("NetworkInterfaces", [])
+    # AWS does not say that a terminated instance is described without its interfaces.
+    if not interfaces or instance.get("State", {}).get("Name") == "terminated":
+        return None
+    interface = _interface(interfaces, tags.get(TAG_INTERFACE))
+    given = {each["NetworkInterfaceId"] for each in interfaces}
+    return tags.get(TAG_CLUSTER, ""), Node(
+        instance_id=instance["InstanceId"],
+        interface_id=interface["NetworkInterfaceId"],
+        private_ips=_private_ips(interface),
+        priority=read_integer(tags, TAG_PRIORITY),
+        nofailover=read_boolean(tags, TAG_NOFAILOVER),
+        source_dest_check_off=interface.get("SourceDestCheck") is False,
+        has_multiple_interfaces=len(interfaces) > 1,
+        tag_errors=validate_instance_tags(tags, given, interface["NetworkInterfaceId"]),
+        own_elastic_ips={
+            place["PrivateIpAddress"]: public_ip(place["Association"])
+            for each in interfaces
+            for place in each.get("PrivateIpAddresses", [])
+            # The owner of what a subnet assigns by itself is AWS: EC2 gives and takes that.
+            if place.get("Association", {}).get("IpOwnerId", _AWS) != _AWS
+        },
+    )
+
+
+def _private_ips(interface: InstanceNetworkInterfaceTypeDef) -> tuple[str, ...]:
+    """The interface's private addresses: the primary one, then the others by number.
+
+    EC2 describes them in any order.
+    """
+    found = {place["PrivateIpAddress"] for place in interface.get("PrivateIpAddresses", [])}
+    primary = interface.get("PrivateIpAddress")
+    if primary is None:
+        return ()  # An interface with IPv6 addresses only: no Elastic IP can be there.
+    return (primary, *sorted(found - {primary}, key=IPv4Address))
+
+
+def _interface(
+    interfaces: Sequence[InstanceNetworkInterfaceTypeDef], wanted: str | None
+) -> InstanceNetworkInterfaceTypeDef:
+    """The interface that the instance's tag names, else the primary one."""
+    for interface in interfaces:
+        if interface["NetworkInterfaceId"] == wanted:
+            return interface
+    return min(interfaces, key=_place)
+
+
+def _place(interface: InstanceNetworkInterfaceTypeDef) -> tuple[int, int]:
+    """The network card and the device there: each card may have a device 0."""
+    attached = interface.get("Attachment", {})
+    return attached.get("NetworkCardIndex", 0), attached.get("DeviceIndex", 0)
+
 
 INSTANCES_PER_PAGE = 1000
 
@@ -90,9 +432,37 @@ def build_ec2(
     if not settings.moves_routes:
         return Ec2(ec2, stack=settings.stack_name)
     # Few stacks need them, and what a function imports delays its start.
-    from eip_arbiter.aws.ec2_routes import RouteProvider  # noqa: PLC0415
-    from eip_arbiter.aws.route_clients import build_client_factory  # noqa: PLC0415
+    from eip_arbiter.aws.routes import (
+        RouteProvider,  # noqa: PLC0415
+        build_client_factory,  # noqa: PLC0415
+    )
 
     make = for_routes or build_client_factory(settings.routes_role)
     routes = RouteProvider(make(config), make(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name)
     return Ec2(ec2, routes, stack=settings.stack_name)
+
+
+# The Availability Zones of instances, for the dashboard's picture. Nothing is decided by them.
+
+
+class ZoneCache:
+    """Asks once for each instance, since none ever changes its zone."""
+
+    def __init__(self, client: EC2Client) -> None:
+        self._client = client
+        self._known: dict[str, str] = {}
+
+    def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
+        """One DescribeInstances, and none once all are known. Without an answer: what is known."""
+        if unknown := [each for each in instance_ids if each not in self._known]:
+            # As a filter, an instance that is gone is no error.
+            wanted = [{"Name": "instance-id", "Values": unknown}]
+            try:
+                answer = call_once(self._client.describe_instances, Filters=wanted)
+            except Ec2Error:
+                return self._known
+            for reservation in answer["Reservations"]:
+                for instance in reservation["Instances"]:
+                    zone = instance["Placement"]["AvailabilityZone"]
+                    self._known[instance["InstanceId"]] = zone
+        return self._known

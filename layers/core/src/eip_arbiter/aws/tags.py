@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from eip_contract.fields import NAME_PATTERN, format_untrusted
+from eip_contract.validation import NAME_PATTERN, format_untrusted
 
 from eip_arbiter import ports
 

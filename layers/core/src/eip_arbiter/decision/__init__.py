@@ -7,12 +7,10 @@ Nothing below this package reads a clock, a setting, the network or a log. `rule
 
 from __future__ import annotations
 
-from eip_arbiter.decision.answers import update_replies
-from eip_arbiter.decision.case import RuleContext
-from eip_arbiter.decision.outcome import Decision, Keep
-from eip_arbiter.decision.policy import Policy
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import ClusterState, Decision, Keep, Policy
+from eip_arbiter.decision.replies import update_replies
 from eip_arbiter.decision.rules import RULES, evaluate_rules
-from eip_arbiter.decision.snapshot import ClusterState
 
 __all__ = ["decide"]
 

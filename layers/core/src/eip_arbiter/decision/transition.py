@@ -8,11 +8,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_contract.answer import EC2_DENIED, UNUSABLE_INTERFACE
+from eip_contract.reply import EC2_DENIED, UNUSABLE_INTERFACE
 
-from eip_arbiter.decision.outcome import Change, Grant, Resume, Update
-from eip_arbiter.decision.policy import DRIFT_RULE, HOUR_MS, MANUAL_RULE, Policy
-from eip_arbiter.decision.snapshot import Address, FailoverRequest, Phase
+from eip_arbiter.decision.models import (
+    DRIFT_RULE,
+    HOUR_MS,
+    MANUAL_RULE,
+    Address,
+    Change,
+    FailoverRequest,
+    Grant,
+    Phase,
+    Policy,
+    Resume,
+    Update,
+)
 
 ORDERED = ("R020", MANUAL_RULE)
 REMEMBERED_ORDERS = 5

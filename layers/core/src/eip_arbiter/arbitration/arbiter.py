@@ -1,0 +1,602 @@
+"""The thin shell around the decision: record, decide, commit, move, settle.
+
+Whoever calls this has a snapshot that it just wrote to or read. Each address is decided once per
+call; a lost race ends it there, since the winner decides on the newer state. Nothing is caught here
+but a failed move, which stays `moving` in the state until a later report resumes it, and a table
+that does not take the history's lines, which wait in the state until it does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
+
+from eip_contract.report import NodeReport, ReportRejected
+
+from eip_arbiter.arbitration import history, notifications
+from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.mover import Mover
+from eip_arbiter.arbitration.notifications import Notifier
+from eip_arbiter.arbitration.ratelimit import DescribeBackoff, NotTaggedError
+from eip_arbiter.decision import decide, membership, quorum_device, transition
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import (
+    MAX_INCARNATION_AHEAD_SECONDS,
+    Address,
+    Change,
+    ClusterState,
+    Decision,
+    FailoverRequest,
+    Grant,
+    HistoryEntry,
+    HistoryFacts,
+    Keep,
+    Node,
+    Phase,
+    Policy,
+    Resume,
+    Update,
+)
+from eip_arbiter.decision.transition import apply_change, with_request
+from eip_arbiter.ports import (
+    Association,
+    Committed,
+    Conflict,
+    Ec2Error,
+    FailureKind,
+    FloatingIps,
+    Inventory,
+    StaleReport,
+    Store,
+    StoreError,
+    Telemetry,
+    Unregistered,
+)
+
+MAX_REORDER_DISTANCE = 60
+"""So many reports may overtake one that goes by the other way: an urgent one goes by both, and at
+the cadence of a claim this is what 15 s bring."""
+
+_STEPS = {Grant: "grant", Update: "note", Resume: "resume"}
+"""The log field `step` of each kind of change."""
+
+
+@dataclass(frozen=True)
+class Arbiter:
+    """The parts that an arbitration uses; `clock` gives milliseconds since the epoch.
+
+    `lookups` bounds, in this environment, how often EC2 is asked about an instance.
+    """
+
+    store: Store
+    floating_ips: FloatingIps
+    inventory: Inventory
+    telemetry: Telemetry
+    policy: Policy
+    clock: Callable[[], int]
+    notifier: Notifier
+    describe_backoff: DescribeBackoff = field(default_factory=DescribeBackoff)
+    ends_at_ms: int | None = None
+    """When Lambda ends this invocation, where that is known."""
+
+    def for_invocation(self, remaining_ms: int) -> Arbiter:
+        """The same for one invocation, which Lambda ends after so long."""
+        return replace(self, ends_at_ms=self.clock() + remaining_ms)
+
+    @property
+    def discovery(self) -> Discovery:
+        """What makes the state agree with EC2's tags."""
+        return Discovery(self.store, self.inventory, self.telemetry, self.clock)
+
+    def on_report(self, report: NodeReport, said_at_ms: int) -> ClusterState:
+        """Takes in a node's report, which AWS took at that time, and does what follows.
+
+        Returns:
+            The cluster afterwards.
+
+        Raises:
+            ReportRejected: reason `incarnation_ahead`, `doubled`, `stale`, `unknown_cluster`,
+                `not_tagged`, `ambiguous_address` or `looked_up_lately`; nothing was changed.
+        """
+        self._refuse_ahead(report)
+        outcome = self._record(report, said_at_ms)
+        if isinstance(outcome, Unregistered):
+            self._register(report)
+            outcome = self._record(report, said_at_ms)
+        if isinstance(outcome, StaleReport):
+            raise _not_newer(report, outcome)
+        if isinstance(outcome, Unregistered):
+            # Another invocation has looked at EC2's tags since.
+            text = (
+                f"{report.instance_id} was taken out of {report.cluster_id} right after it joined"
+            )
+            raise ReportRejected("not_tagged", text)
+        met = membership.update_membership(outcome.state, report)
+        snapshot = self.reconcile(self.discovery.save_membership(outcome.state, met))
+        node = outcome.state.nodes[report.instance_id]
+        if node.registered_incarnation != report.incarnation or self._wants_a_look(
+            snapshot, report
+        ):
+            self._refresh(report, node)
+        return snapshot
+
+    def _wants_a_look(self, snapshot: ClusterState, report: NodeReport) -> bool:
+        """Whether a claim fails for what is known of its node: that may have changed just now.
+
+        A private address that floats comes right before the claim, and an interface may be
+        replaced while the agent runs: the watch would see it up to a minute later.
+        """
+        node = snapshot.nodes.get(report.instance_id)
+        claimed = [a for r in report.awaiting if (a := snapshot.addresses.get(r))]
+        return node is not None and any(
+            node.nofailover
+            or address.is_foreign
+            or node.interface_problem(address.private_ip_index)
+            or (
+                address.phase is Phase.MOVING
+                and address.holder == node.instance_id
+                and not address.throttled
+                and self.clock() - address.changed_at_ms
+                >= (self.policy.retry_delay_ms if address.is_denied else self.policy.ec2_call_ms)
+            )
+            for address in claimed
+        )
+
+    def _refuse_ahead(self, report: NodeReport) -> None:
+        """A counter far ahead would mute its node for ever: the next agent's is below it.
+
+        Raises:
+            ReportRejected: reason `incarnation_ahead`.
+        """
+        ahead_s = report.incarnation - self.clock() // 1000
+        if ahead_s > MAX_INCARNATION_AHEAD_SECONDS:
+            raise ReportRejected(
+                "incarnation_ahead",
+                f"the incarnation of {report.node_name}, {report.incarnation}, is {ahead_s} s "
+                f"ahead of the arbiter's clock; {MAX_INCARNATION_AHEAD_SECONDS} s are allowed",
+            )
+
+    def _register(self, report: NodeReport) -> None:
+        """Registers a node, or refuses it as before while EC2 must not be asked again."""
+        self.describe_backoff.begin(report, self.clock())
+        self._look_up(report)
+
+    def _look_up(self, report: NodeReport) -> None:
+        try:
+            self.discovery.register(report)
+        except ReportRejected as refusal:
+            self.describe_backoff.refused(report, refusal)
+            raise
+        self.describe_backoff.taken_in(report)
+
+    def _refresh(self, report: NodeReport, node: Node) -> None:
+        """What was registered of a node is looked up again.
+
+        Its agent has started anew, or a claim of it fails for what is known of the node.
+        Its interface may have been replaced, its tags or the cluster's addresses may have changed.
+        Where EC2 must not be asked yet or does not answer, a later report has it looked up.
+        """
+        if not self.describe_backoff.may_refresh(report, self.clock()):
+            return
+        self.describe_backoff.refresh(report, self.clock())
+        try:
+            self._look_up(report)
+        except (ReportRejected, Ec2Error) as error:
+            if isinstance(error, NotTaggedError) and error.tagged_for is not None:
+                return  # It was taken out, or needs no tag.
+            if isinstance(error, ReportRejected):
+                as_it_was = replace(node, registered_incarnation=report.incarnation)
+                self.store.register(report.cluster_id, as_it_was, ())
+            self.telemetry.failed(
+                f"{report.node_name} stays registered as it was: {error}",
+                cluster=report.cluster_id,
+                instance=report.instance_id,
+            )
+
+    def _record(
+        self, report: NodeReport, said_at_ms: int
+    ) -> Committed | StaleReport | Unregistered:
+        now = self.clock()
+        return self.store.record_report(report, now, max(now - said_at_ms, 0))
+
+    def on_instance_state(self, instance_id: str, state: str, said_at_ms: int) -> None:
+        """Takes in EC2's word about an instance; most instances belong to no cluster."""
+        snapshot = self.store.record_instance_state(instance_id, state, said_at_ms)
+        if snapshot is not None:
+            self.reconcile(snapshot)
+
+    def write_request(
+        self,
+        case: RuleContext,
+        order: FailoverRequest | None,
+        action: str,
+        text: str,
+        facts: HistoryFacts,
+    ) -> Committed | Conflict:
+        """Set or end the failover request of an address's group, with its history entry."""
+        snapshot, address = case.state, with_request(case.request_address, order)
+        line = history.build_entry(snapshot, address, case.now_ms, action, text, facts=facts)
+        return self.store.commit(snapshot, address, (), line)
+
+    def reconcile_after_command(self, snapshot: ClusterState) -> ClusterState:
+        """Decides after an operator's write, which stands whatever becomes of what follows it."""
+        try:
+            snapshot = self.reconcile(snapshot)
+        except StoreError as error:
+            self.telemetry.failed(f"left to the next report: {error}", cluster=snapshot.cluster_id)
+        return self.outbox.flush(snapshot, snapshot.outbox)
+
+    def reconcile(self, snapshot: ClusterState) -> ClusterState:
+        """Decides every address of the cluster; returns the newest snapshot it has.
+
+        What is to be announced is sent at the end, when no address waits for it any more. Lines
+        that whoever committed them did not live to tell are told here.
+        """
+        try:
+            snapshot = self._vote(snapshot)
+            for resource in list(snapshot.addresses):
+                if resource not in snapshot.addresses:
+                    continue  # EC2's tags have renamed it meanwhile.
+                decision = decide(snapshot, resource, self.policy, self.clock())
+                snapshot = self._carry_out(snapshot, resource, decision)
+        finally:
+            self.notifier.flush()
+        left_ms = self.clock() - self.policy.function_timeout_ms
+        return self.outbox.flush(
+            snapshot, [line for line in snapshot.outbox if line.at_ms < left_ms]
+        )
+
+    def _vote(self, snapshot: ClusterState) -> ClusterState:
+        """Decides the third vote first: Corosync waits for it, and the addresses follow it."""
+        count = quorum_device.decide_vote(snapshot, self.policy, now := self.clock())
+        if count is None:
+            return snapshot
+        said = count.message
+        line = history.build_entry(snapshot, None, now, "vote", said) if said is not None else None
+        outcome = self.store.vote(snapshot, count, line)
+        if not isinstance(outcome, Committed):
+            return snapshot
+        if said is not None:
+            self.telemetry.decided("vote", said, cluster=snapshot.cluster_id)
+        return self.outbox.flush(outcome.state, outcome.state.outbox)
+
+    @property
+    def outbox(self) -> Outbox:
+        """Tells the lines of history that wait in the state."""
+        return Outbox(self.store, self.telemetry)
+
+    @property
+    def settler(self) -> Settler:
+        """Makes EC2 agree with what was committed."""
+        return Settler(
+            store=self.store,
+            floating_ips=self.floating_ips,
+            telemetry=self.telemetry,
+            notifier=self.notifier,
+            outbox=self.outbox,
+            policy=self.policy,
+            clock=self.clock,
+            ends_at_ms=self.ends_at_ms,
+        )
+
+    def _carry_out(self, snapshot: ClusterState, resource: str, decision: Decision) -> ClusterState:
+        address = snapshot.addresses[resource]
+        if isinstance(decision, Keep):
+            if not decision.is_routine:
+                self.telemetry.kept(
+                    decision.rule, decision.message, **history.build_log_fields(snapshot, address)
+                )
+            return snapshot
+        return self.commit(snapshot, address, decision)
+
+    def commit(self, snapshot: ClusterState, address: Address, change: Change) -> ClusterState:
+        """Writes a change and carries it out; gives the same snapshot where a race was lost."""
+        now = self.clock()
+        after = apply_change(address, change, self.policy, now)
+        line, is_quiet = None, isinstance(change, Update) and change.is_quiet
+        if not is_quiet and not isinstance(change, Resume):  # The line of the grant says it all.
+            kind = "note" if isinstance(change, Update) else "grant"
+            line = history.build_entry(
+                snapshot, after, now, change.rule, change.message, facts=change.facts, kind=kind
+            )
+        outcome = self.store.commit(snapshot, after, change.read_set, line)
+        facts = history.build_log_fields(snapshot, after)
+        if not isinstance(outcome, Committed):
+            self.telemetry.kept(
+                change.rule,
+                f"not done, a newer report is there: {change.message}",
+                step="superseded",
+                **facts,
+            )
+            return snapshot
+        if is_quiet:
+            told = ", ".join(f"{i}: {answer.reason}" for i, answer in after.replies.items())
+            self.telemetry.kept(
+                change.rule, f"{change.message} (answers: {told or 'none'})", **facts
+            )
+            return outcome.state
+        self.telemetry.decided(change.rule, change.message, step=_STEPS[type(change)], **facts)
+        if not isinstance(change, Update):
+            return self.settler.execute_move(
+                outcome.state,
+                address.resource,
+                "" if isinstance(change, Resume) else change.facts.reason,
+                look=address.phase is Phase.SETTLED,
+            )
+        if after.split_brain_claimant and not address.split_brain_claimant:
+            self.telemetry.count("SplitBrain", snapshot.cluster_id)
+        return self.outbox.flush(outcome.state, outcome.state.outbox)
+
+
+def _not_newer(report: NodeReport, known: StaleReport) -> ReportRejected:
+    """Why a report is not taken in: it, or a newer one, came before it.
+
+    `doubled` is the course of things while reports go by two ways; `stale` is not.
+    """
+    overtaken_by = known.seq - report.seq
+    is_doubled = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
+    return ReportRejected(
+        "doubled" if is_doubled else "stale",
+        f"report {report.incarnation}.{report.seq} of {report.node_name} is not newer than "
+        f"{known.incarnation}.{known.seq}, which is known",
+    )
+
+
+# A committed grant is carried out at EC2, and what became of it is written and told.
+#
+# Nothing is caught here but a failed move, which stays `moving` in the state until R031 resumes it.
+
+COMMITS_TRIED = 2
+
+
+@dataclass(frozen=True)
+class Settler:
+    """The parts that carrying out takes; `clock` gives milliseconds since the epoch."""
+
+    store: Store
+    floating_ips: FloatingIps
+    telemetry: Telemetry
+    notifier: Notifier
+    outbox: Outbox
+    policy: Policy
+    clock: Callable[[], int]
+    ends_at_ms: int | None = None
+
+    def execute_move(
+        self,
+        snapshot: ClusterState,
+        resource: str,
+        reason: str,
+        *,
+        look: bool = False,
+        again: bool = True,
+    ) -> ClusterState:
+        """Makes EC2 agree with the grant in force, then writes that it does.
+
+        `reason`: why the address was granted, for the notification; empty for a resumed move.
+        `look`: as in `Mover.place`. `again`: if it was overtaken, what it did at EC2 is put right.
+        """
+        address = snapshot.addresses[resource]
+        if self._must_wait(snapshot, address):
+            # A repair repeats an earlier grant without asking the rules. R031 takes over from here.
+            return self._tried(snapshot, address, (), soon=True) or snapshot
+        facts = history.build_log_fields(snapshot, address)
+        started_ms = self.clock()
+        try:
+            mover = Mover(self.floating_ips, self.policy, self.clock, self.ends_at_ms)
+            placed = mover.move(snapshot, address, look=look)
+        except Ec2Error as error:
+            return self._failed(snapshot, address, error)
+        # Before the settlement, which ends their waiting: so they cost no call of their own.
+        told = self.outbox.write_history(snapshot.outbox)
+        settled = transition.confirm_move(
+            address,
+            placed.association.association_id,
+            placed.association.interface_id,
+            self.clock(),
+        )
+        outcome = self.store.confirm_move(snapshot, settled, told)
+        if not isinstance(outcome, Committed):
+            self.telemetry.kept(
+                address.rule, f"term {address.term} was overtaken while it moved", **facts
+            )
+            snapshot = self.outbox.remove(snapshot, told)
+            return self._put_right(snapshot, address, reason) if again else snapshot
+        self.telemetry.decided(
+            address.rule,
+            f"settled: {history.describe_placement(snapshot, settled)} under term {settled.term}",
+            step="settled",
+            **history.build_log_fields(snapshot, settled),
+        )
+        if placed.called and settled.association_id != address.association_id:
+            self.telemetry.count("Moves", snapshot.cluster_id)
+            self.telemetry.count("MoveTime", snapshot.cluster_id, self.clock() - started_ms)
+            self.notifier.enqueue(
+                notifications.build_move_notification(
+                    outcome.state, address, address.interface_id, reason
+                )
+            )
+        return outcome.state
+
+    def _failed(self, snapshot: ClusterState, address: Address, error: Ec2Error) -> ClusterState:
+        """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
+        failure = (
+            f"{address.ip} ({address.resource}) was not moved under term {address.term}: "
+            f"{error}; it stays moving and is resumed by R031"
+        )
+        self.telemetry.count("MoveFailed", snapshot.cluster_id)
+        self.telemetry.failed(failure, **history.build_log_fields(snapshot, address))
+        # Now, while it is known that it was not done at once: a line's first writing stays.
+        lines = [history.mark_delayed(e, address, error.code) for e in snapshot.outbox]
+        told = self.outbox.write_history(lines)
+        # What EC2 said to an earlier try must not stand for what it makes of this one.
+        before = address.denied_term if error.is_definite else 0
+        denied_term = address.term if error.is_denial else before
+        was_sent = error.kind is not FailureKind.NOT_SENT
+        throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
+        again = replace(address, denied_term=denied_term, throttled=throttled)
+        tried = self._tried(snapshot, again, told, soon=error.is_definite)
+        return tried or self.outbox.remove(snapshot, told)
+
+    def _tried(
+        self, snapshot: ClusterState, address: Address, told: Collection[int], *, soon: bool
+    ) -> ClusterState | None:
+        """Writes what EC2 made of a try; None where the grant is not this one any more, or no news.
+
+        `soon`: nothing is under way at EC2, so the next try need not wait for the deadline.
+        Another address of the cluster may be decided at the same time, which is no reason to wait.
+        """
+        now: ClusterState | None = snapshot
+        for _ in range(COMMITS_TRIED):
+            found = now.addresses.get(address.resource) if now else None
+            if now is None or found is None or _move(found) != _move(address):
+                return None
+            soon_ms = self.clock() + self.policy.retry_delay_ms
+            waits = replace(
+                found,
+                deadline_ms=min(soon_ms, found.deadline_ms) if soon else found.deadline_ms,
+                denied_term=address.denied_term,
+                throttled=address.throttled,
+            )
+            if waits == found:
+                return None
+            outcome = self.store.commit(now, waits, (), told=told)
+            if isinstance(outcome, Committed):
+                return outcome.state
+            now = self.store.read(snapshot.cluster_id)
+        return None
+
+    def _put_right(self, snapshot: ClusterState, overtaken: Address, reason: str) -> ClusterState:
+        """A call to EC2 that ended after a newer grant was made may have displaced that one.
+
+        Nobody else would look there before R080 does: whoever settles it has seen EC2 agree. While
+        the newer move is still under way, its mover is made to call again at the end, and nothing
+        is called here: of two calls under one term, one could land after a later term is settled.
+        """
+        try:
+            found = self.floating_ips.locate(overtaken.allocation_id)
+        except Ec2Error as error:
+            self.telemetry.failed(f"{overtaken.ip} was not looked for: {error}")
+            return snapshot
+        # What EC2 said stays true enough; the state may change between its read and the commit.
+        for _ in range(COMMITS_TRIED):
+            now = self.store.read(snapshot.cluster_id)
+            address = now.addresses.get(overtaken.resource) if now else None
+            node = now.nodes.get(address.holder or "") if now and address else None
+            if now is None or address is None or node is None:
+                break
+            if self._is_to_call_again(overtaken, address):
+                return self.execute_move(now, address.resource, reason, again=False)
+            if found and found.interface_id == node.interface_id:
+                return now
+            under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
+            next_step = "whoever moves it calls again" if under_way else "it is put back"
+            displaced = _displaced(address, found)
+            if not under_way and self._must_wait(now, displaced):
+                address, next_step = displaced, "it stays there until the service starts again"
+            why = (
+                f"{history.describe_placement(now, address)} under term {address.term}, but a call of term "
+                f"{overtaken.term} ended late and took it away; {next_step}"
+            )
+            again = self._commit_again(now, address, why)
+            if again and under_way:
+                return again
+            if again:
+                return self.execute_move(again, address.resource, "", again=False)
+        return now or snapshot
+
+    def restore_address(self, snapshot: ClusterState, resource: str, reason: str) -> ClusterState:
+        """Has EC2 carry out a settled grant once more, since somebody moved the address by hand."""
+        address = snapshot.addresses[resource]
+        holder = snapshot.nodes[address.holder or ""]
+        why = f"{address.ip} goes back to {holder.name}: {reason}"
+        again = self._commit_again(snapshot, address, why)
+        return self.execute_move(again, resource, reason, again=False) if again else snapshot
+
+    def _must_wait(self, snapshot: ClusterState, address: Address) -> bool:
+        return RuleContext(snapshot, address, self.policy, self.clock()).move_blocked_by is not None
+
+    def _is_to_call_again(self, mine: Address, now: Address) -> bool:
+        """Whether this very move is still under way, and somebody's late call may be in its way.
+
+        Who resumes a move does so after its deadline, and gives it one that is later by the whole
+        time of a move; who had a late call does so before it.
+        """
+        return (now.term, now.phase) == (
+            mine.term,
+            Phase.MOVING,
+        ) and 0 < now.deadline_ms - mine.deadline_ms < self.policy.move_timeout_ms
+
+    def _commit_again(
+        self, snapshot: ClusterState, address: Address, why: str
+    ) -> ClusterState | None:
+        """The grant in force is to be carried out once more, under its own term."""
+        at_ms = self.clock()
+        moving = replace(
+            address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_timeout_ms
+        )
+        if address.phase is Phase.SETTLED:
+            moving = replace(moving, target_stopped=False)  # It described the previous move.
+        facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
+        line = history.build_entry(snapshot, moving, at_ms, "R031", why, facts=facts)
+        outcome = self.store.commit(snapshot, moving, (), line)
+        if not isinstance(outcome, Committed):
+            return None
+        self.telemetry.decided("R031", why, **history.build_log_fields(snapshot, moving))
+        return outcome.state
+
+
+def _displaced(address: Address, found: Association | None) -> Address:
+    """Return the address as an unfinished move from the place where EC2 has it now."""
+    association_id, interface_id = (found.association_id, found.interface_id) if found else ("", "")
+    return replace(
+        address,
+        phase=Phase.MOVING,
+        association_id=association_id,
+        interface_id=interface_id,
+        target_stopped=address.target_stopped and address.phase is Phase.MOVING,
+    )
+
+
+def _move(address: Address) -> tuple[int, Phase, int]:
+    """Which move is under way, if one is."""
+    return address.term, address.phase, address.deadline_ms
+
+
+# Lines of history that were committed with their step and wait in the state until they are told.
+#
+# A table that does not take one costs nothing but time: whoever handles the cluster later tells it.
+
+
+@dataclass(frozen=True)
+class Outbox:
+    """Tells waiting lines; no method raises for a table that does not answer."""
+
+    store: Store
+    telemetry: Telemetry
+
+    def flush(self, snapshot: ClusterState, lines: Collection[HistoryEntry]) -> ClusterState:
+        """Puts waiting lines into the history; returns the snapshot without them."""
+        return self.remove(snapshot, self.write_history(lines))
+
+    def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
+        """The versions of those lines that are in the history now; the others go on waiting."""
+        told: list[int] = []
+        try:
+            for line in lines:
+                self.store.append_history(line)
+                told.append(line.version)
+        except StoreError as error:
+            self.telemetry.failed(f"a line of history waits: {error}")
+        return tuple(told)
+
+    def remove(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
+        """Ends the waiting of lines that were told."""
+        if not told:
+            return snapshot
+        try:
+            self.store.remove_from_outbox(snapshot.cluster_id, told)
+        except StoreError as error:
+            self.telemetry.failed(f"a line of history will be told again: {error}")
+        left = tuple(line for line in snapshot.outbox if line.version not in told)
+        return replace(snapshot, outbox=left)

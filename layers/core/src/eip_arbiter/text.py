@@ -1,0 +1,65 @@
+"""What sentences are made of: durations, lists, and text that somebody else wrote."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
+_HARMLESS = str.maketrans(dict(zip('<>"“”`\\', "()''''/", strict=True)))
+"""Slack obeys `<...>` and backticks. EventBridge's templates do not escape `"` and `\\`."""
+_LINK = re.compile(r":(?=//)|(?<=\w)\.(?=[a-z]{2})(?!(service|socket|mount)\b)", re.IGNORECASE)
+"""What makes mail and chat programs see a link. The names of systemd's units are left alone."""
+
+
+def sanitize(text: str) -> str:
+    """Foreign text that no program takes for a link, a mention or markup."""
+    text = "".join(c if c.isprintable() else " " for c in text).translate(_HARMLESS)
+    text = re.sub(r"(?<![a-zA-Z0-9])@|&(?=#?\w+;)", r"\g<0> ", text).replace("](", "] (")
+    # A line that begins like ours might be pasted.
+    return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", defang_links(text))
+
+
+def defang_links(text: str) -> str:
+    """`example[.]com`. A node chooses its own name, so mails do this to whole sentences."""
+    return _LINK.sub(r"[\g<0>]", text)
+
+
+def quote_untrusted(*texts: str) -> str:
+    """The same in quotation marks, which it cannot contain."""
+    return join_names(f"“{sanitize(text)}”" for text in texts)
+
+
+def join_names(names: Iterable[str]) -> str:
+    """`n1, n2 and n3`."""
+    *first, last = names
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def format_duration(ms: int) -> str:
+    """A duration, as exact as the eye takes in: `95 s`, `12 min`, `30 h`, `4 days`."""
+    seconds = max(0, ms) // 1000
+    for unit, length, most in _UNITS:
+        if seconds // length < most:
+            return f"{seconds // length} {unit}"
+    return f"{seconds // 86_400} days"
+
+
+def format_age(ms: int) -> str:
+    """The same of something that is past."""
+    return f"{format_duration(ms)} ago"
+
+
+# Instants as people read them, in UTC.
+
+
+def format_time(at_ms: int, form: str = "%Y-%m-%d %H:%M:%S UTC") -> str:
+    """An instant in UTC."""
+    return datetime.fromtimestamp(at_ms / 1000, UTC).strftime(form)
+
+
+def format_deadline(at_ms: int, now_ms: int) -> str:
+    """An instant that is ahead; the date is there only if it is on another day."""
+    same_day = format_time(at_ms, "%Y-%m-%d") == format_time(now_ms, "%Y-%m-%d")
+    return format_time(at_ms, "%H:%M UTC" if same_day else "%Y-%m-%d %H:%M UTC")
