@@ -44,7 +44,7 @@ outage: $(VENV)/.lab packages ## Replay an AWS outage on a real cluster (root): 
 matrix: $(VENV)/.lab ## Test the package and a failover on other Debian releases (root, debootstrap): ARGS="--releases sid"
 	@$(PY) -m lab.matrix $(ARGS)
 
-test: $(VENV)/.dev ## Test the product in about five minutes; one file or test: ARGS=tests/core/test_settings.py
+test: $(VENV)/.dev ## Test the product in about five minutes; one file or test: ARGS=tests/unit/test_config.py
 	@$(PYTEST) $(if $(NAMED),,-m quick -n 3) $(ARGS)
 
 test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (about 50 min); real clusters and the browser need `make packages`
@@ -70,7 +70,7 @@ bench: $(VENV)/.bench ## Measure everything and write docs/measured.md; the clus
 	@$(PY) -m bench $(ARGS)
 
 docs: $(VENV)/.dev ## Generate docs/rules.md and docs/reference.md
-	@cd tests && ../$(PY) -m scenarios.page
+	@cd tests && ../$(PY) -m unit.rules.page
 	@cd tests && PYTHONPATH=../layers/contract/src:../layers/core/src:../node_agent/src ../$(PY) -m docs.reference
 
 site: .venv-site/.ok ## Build the docs as a site that works offline: dist/site/index.html
@@ -78,7 +78,7 @@ site: .venv-site/.ok ## Build the docs as a site that works offline: dist/site/i
 	@echo dist/site/index.html
 
 screenshots: $(VENV)/.dev ## Take the dashboard's pictures for the docs: Chromium, from make packages
-	@cd tests && ../$(PY) -m core.widget.screenshots
+	@cd tests && ../$(PY) -m support.screenshots
 
 hostile: $(VENV)/.dev ## Send hostile input to a running agent: INPUTS=100000, ARGS="--python python3.13"
 	@cd tests && PYTHONPATH=../layers/contract/src:../node_agent/src ../$(PY) -m agent.hostile --inputs $(INPUTS) $(ARGS)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-import builders
 from eip_arbiter.aws import codec
+from support import builders
 
 from bench.scale import watch
 

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-import builders
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import ReportLimiter
 from eip_arbiter.decision.models import ClusterState, LastReport
 from eip_arbiter.ports import Committed, Conflict
 from eip_contract.envelope import build_event_source, parse_envelope
 from eip_contract.report import DETAIL_TYPE, NodeReport
-from silent import Silent
+from support import builders
+from support.fake_notifier import Silent
 
 ACCOUNT, REGION = "123456789012", "eu-central-1"
 

@@ -20,9 +20,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
-import builders
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
+from support import builders
 
 from bench.ways import SETTLED_SECONDS, _timed
 from lab.embedded.world import Node, World

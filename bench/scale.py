@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Any
 
 import boto3
-import builders
 from botocore.parsers import create_parser
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.aws import codec as shape
@@ -21,7 +20,8 @@ from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.state import to_attribute
 from moto import mock_aws
-from silent import Silent
+from support import builders
+from support.fake_notifier import Silent
 
 from bench.decision import _Silent
 

@@ -16,16 +16,27 @@ import pytest
 from lab.cluster.enclosure import put_session_first
 
 TESTS = Path(__file__).parent
-PRODUCT = frozenset({"agent", "contract", "core", "messages", "scenarios", "simulation"})
-"""Folders whose tests are quick unless they are marked `long`."""
-ELSEWHERE = frozenset({"cluster", "planted_bugs"})
+PRODUCT = ("agent", "integration", "simulation", "unit")
+"""Folders whose tests are quick unless they are marked `long` or are in a `SLOW` folder."""
+SLOW = (
+    "integration/alerts",
+    "integration/cli",
+    "integration/template",
+    "unit/fuzzing",
+    "unit/reconciler",
+)
+ELSEWHERE = ("cluster", "planted_bugs")
 """Folders in which single tests are marked `quick`."""
-COMPUTING = frozenset({"fuzzing", "packages", "scenarios", "simulation", "spec"})
-"""Folders in which no time-out of the product waits for the test's process."""
+COMPUTING = ("packages", "simulation", "spec", "unit")
+"""Folders in which no timeout of the product waits for the test's process."""
 
 
-def _folder(path: Path) -> str:
-    return path.relative_to(TESTS).parts[0] if path != TESTS else ""
+def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
+    return any(path.is_relative_to(TESTS / folder) for folder in folders)
+
+
+def _is_quick_by_default(path: Path) -> bool:
+    return _is_in(path, PRODUCT) and not _is_in(path, SLOW)
 
 
 def _only_quick(config: pytest.Config) -> bool:
@@ -46,7 +57,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Keep a worker that plays AWS level with the real clusters beside it."""
     if hasattr(item.config, "workerinput"):
-        put_session_first(first=_folder(item.path) not in COMPUTING)
+        put_session_first(first=not _is_in(item.path, COMPUTING))
 
 
 def pytest_keyboard_interrupt() -> None:
@@ -58,9 +69,9 @@ def pytest_keyboard_interrupt() -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not even import files that have no quick test."""
-    folder = _folder(collection_path)
-    is_other = (TESTS / folder).is_dir() and folder not in PRODUCT | ELSEWHERE
-    return True if folder and is_other and _only_quick(config) else None
+    may_be_quick = _is_quick_by_default(collection_path) or _is_in(collection_path, ELSEWHERE)
+    is_slow_folder = collection_path != TESTS and collection_path.is_dir() and not may_be_quick
+    return True if is_slow_folder and _only_quick(config) else None
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -70,7 +81,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     Clusters mostly wait. Side by side with tests that compute, they leave no processor idle.
     """
     for item in items:
-        if _folder(item.path) in PRODUCT and item.get_closest_marker("long") is None:
+        if _is_quick_by_default(item.path) and item.get_closest_marker("long") is None:
             item.add_marker("quick")
     files = [list(tests) for _, tests in groupby(items, key=lambda item: item.path)]
     places: list[tuple[float, bool, list[pytest.Item]]] = []

@@ -1,4 +1,4 @@
-"""What a report and a look cost does not grow unseen; calls are counted in `core/test_cost.py`."""
+"""What a report and a look cost does not grow unseen; calls are counted in `integration/test_cost.py`."""
 
 from __future__ import annotations
 

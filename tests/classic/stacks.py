@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from builders import node_report
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
+from support.builders import node_report
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.stack import Stack, deploy_beside

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from builders import address, node
 from deploy.emulator import ROOT, SAM, Emulator, emulator
 from eip_arbiter.aws.dynamodb import DynamoDbStore
+from support.builders import address, node
 
 from release.deploy import values_of
 

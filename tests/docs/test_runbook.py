@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
-from alarms.receivers import SAMPLES
 from docs.pages import ROOT
+from support.alert_receivers import SAMPLES
 
 RUNBOOK = (ROOT / "docs/runbook.md").read_text()
 FOLDERS = "layers/core/src/eip_arbiter/health", "layers/core/src/eip_arbiter/decision"

@@ -48,8 +48,8 @@ class Bug:
 
 _ARBITER = "layers/core/src/eip_arbiter"
 _AGENT = "node_agent/src/eip_agent"
-_RULE_EXAMPLE = "tests/scenarios/test_corpus.py::test_the_rules_decide_as_the_scenario_says"
-_SAFETY = "tests/core/arbitrate/test_failover_safety.py"
+_RULE_EXAMPLE = "tests/unit/rules/test_corpus.py::test_the_rules_decide_as_the_scenario_says"
+_SAFETY = "tests/integration/arbitration/test_failover_safety.py"
 _LOST_ADDRESS = "tests/agent/test_lost_address.py"
 
 BUGS = (
@@ -115,7 +115,7 @@ BUGS = (
         file=f"{_ARBITER}/arbitration/arbiter.py",
         original="look=address.phase is Phase.SETTLED",
         faulty="look=True",
-        test="tests/core/arbitrate/test_old_descriptions.py::TestDescriptionsLag"
+        test="tests/integration/arbitration/test_describe_lag.py::TestDescriptionsLag"
         "::test_a_resumed_move_is_not_taken_for_done_by_the_association_before_it",
     ),
     Bug(

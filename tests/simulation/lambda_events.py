@@ -12,7 +12,7 @@ from typing import Any
 
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from lambda_context import ACCOUNT, REGION
+from support.lambda_context import ACCOUNT, REGION
 
 from simulation.clock import EPOCH_SECONDS
 

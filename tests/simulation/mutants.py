@@ -3,7 +3,7 @@
 The simulation must catch every one of them, and not by one lucky seed. A mutant replaces names of
 the shipped modules, or conditions of the memory store that stand for those of the DynamoDB store,
 while its runs last. Bugs that matter at an instant only (when exactly a challenge was opened, say)
-are planted in front of the corpus, in tests/scenarios.
+are planted in front of the corpus, in tests/unit/rules.
 """
 
 # ruff: noqa: T201 - a command speaks to its terminal

@@ -14,7 +14,7 @@ from typing import Any
 
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, from_attribute, read_plain_status
-from lambda_context import FakeLambdaContext
+from support.lambda_context import FakeLambdaContext
 
 from simulation import lambda_events, versions
 from simulation.clock import EPOCH_SECONDS, Loop

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from simulation.product import Membership, members
+from simulation.product import Membership, membership
 from simulation.setup import Setup, strangers_setup
 from simulation.world import run
 
@@ -30,6 +30,6 @@ def test_only_the_membership_keeps_a_stranger_from_the_address(
 ) -> None:
     setups = filter(kind, map(strangers_setup, range(1, 600)))
     with monkeypatch.context() as patched:
-        patched.setattr(members, "update_membership", lambda *_: Membership())
+        patched.setattr(membership, "update_membership", lambda *_: Membership())
         harmful = next(each for each in setups if "only_members" in str(run(each).violations))
     assert not run(harmful).violations

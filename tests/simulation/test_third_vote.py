@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import pytest
-from builders import NOW, POLICY, address, instance_id, node, node_report
 from eip_contract.report import NodeReport, ReasonCode, Suspect
 from eip_contract.state import ClusterStatus, read_plain_status
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
+from support.builders import NOW, POLICY, address, instance_id, node, node_report
 
 from lab.limits import Allowance, Limit
 from simulation.memory_store import MemoryStore
@@ -32,8 +32,8 @@ from simulation.product import (
     PacemakerView,
     Sight,
     encode_state_for_nodes,
+    quorum_device,
     voter,
-    votes,
 )
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
@@ -161,10 +161,10 @@ class World:
         if isinstance(written, Committed):
             self.tell(m, written.state)
             # The function may stall between its decision and its write.
-            if count := votes.decide_vote(written.state, POLICY, self.now_ms):
+            if count := quorum_device.decide_vote(written.state, POLICY, self.now_ms):
                 self.later(partial(self.commit, m, written.state, count))
 
-    def commit(self, m: Machine, snapshot: ClusterState, count: votes.VoteDecision) -> None:
+    def commit(self, m: Machine, snapshot: ClusterState, count: quorum_device.VoteDecision) -> None:
         written = self.store.vote(snapshot, count, None)
         if isinstance(written, Committed):
             self.words.update(vote.state for vote in count.votes.values())
@@ -291,7 +291,12 @@ def _never_keeps(node: Node) -> Ballot:
 @pytest.mark.parametrize(
     ("module", "name", "value", "test"),
     [
-        (votes, "VOTE_EXPIRY_MS", 15_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (
+            quorum_device,
+            "VOTE_EXPIRY_MS",
+            15_000,
+            test_a_lease_ends_before_the_other_half_gets_the_vote,
+        ),
         (voter, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
         (
             voter,

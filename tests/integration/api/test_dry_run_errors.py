@@ -1,0 +1,117 @@
+"""A dry run that EC2 throttles or does not complete shows nothing about the real call."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from botocore.awsrequest import AWSResponse
+from botocore.compat import HTTPHeaders
+from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.aws.clients import EC2_CONFIG
+from eip_arbiter.aws.ec2 import ElasticIpProvider
+from eip_arbiter.ports import Ec2Error
+from eip_contract.reply import EC2_DENIED, Reply
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local, client
+from support.local_reconciler import Watched
+from support.moves import ASSOCIATE
+
+from lab.embedded.cloud import EmbeddedAws
+
+INCONCLUSIVE: dict[str, dict[str, Any]] = {
+    "throttled": {"mode": "throttle"},
+    "HTTP 429": {"mode": "error", "code": "TooManyRequests", "status": 429},
+    "HTTP 500": {"mode": "error", "code": "InternalError", "status": 500},
+    "HTTP 503 without a body": {"mode": "error", "code": "", "status": 503},
+    "connection reset": {"mode": "refuse"},
+}
+
+
+def fail_dry_runs(aws: EmbeddedAws, fault: dict[str, Any], **more: Any) -> None:
+    aws.faults.set(**fault, **more, principal="local", operation=ASSOCIATE)
+
+
+@pytest.mark.parametrize("fault", INCONCLUSIVE)
+def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
+    aws: EmbeddedAws, cluster: Cluster, local: Local, fault: str
+) -> None:
+    local.settle_on_n1(cluster)
+    fail_dry_runs(aws, INCONCLUSIVE[fault])
+    with pytest.raises(RefusedError):
+        local.order(cluster)
+    assert local.order(cluster, force=True)["outcome"] == "accepted"
+
+
+def test_forced_move_proceeds_after_one_throttled_dry_run(
+    aws: EmbeddedAws, cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    local.hear(cluster.stands_by("n1"))
+    fail_dry_runs(aws, INCONCLUSIVE["throttled"], times=1)
+    local.operate({"verb": "move", "cluster": cluster.id, "target": "n2", "force": True})
+    assert cluster.world.holder() == "n2"
+
+
+def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
+    aws: EmbeddedAws, cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
+    with pytest.raises(RefusedError, match="UnauthorizedOperation"):
+        local.order(cluster, force=True)
+    assert cluster.address.request is None
+
+
+@pytest.mark.parametrize("fault", INCONCLUSIVE)
+def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
+    aws: EmbeddedAws, watched: Watched, fault: str
+) -> None:
+    watched.calm()
+    fail_dry_runs(aws, INCONCLUSIVE[fault])
+    assert watched.look(1) == {"clusters": 1, "not_ready": 0}
+
+
+@pytest.mark.parametrize("fault", ["throttled", "connection reset"])
+def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
+    aws: EmbeddedAws, watched: Watched, fault: str
+) -> None:
+    """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
+    cluster, local = watched.cluster, watched.local
+    claim = local.n1_dies(cluster)
+    fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403}, times=2)
+    local.hear(claim)
+    local.hear(cluster.stands_by("n1", claim=1))
+    denied = replace(
+        cluster.address, replies={cluster.instance("n1"): Reply(EC2_DENIED, 2**40, 1, local.now_ms)}
+    )
+    assert denied.is_denied
+    local.arbiter.store.commit(cluster.snapshot, denied, ())
+    fail_dry_runs(aws, INCONCLUSIVE[fault], times=1)
+
+    assert watched.look(0.1)["clusters"] == 1
+
+    assert cluster.address.replies[cluster.instance("n1")].reason == EC2_DENIED
+
+
+@pytest.mark.parametrize(
+    ("status", "body"),
+    [
+        (503, b"Service Unavailable"),
+        (429, b"Too Many Requests"),
+        (502, b"<!DOCTYPE html><html><body>Bad Gateway<hr></body></html>"),
+        (500, b"<Response><Errors><Error><Code>InternalErr"),
+        (503, b"<ServiceUnavailableException/>"),
+    ],
+)
+def test_unreadable_response_to_a_dry_run_is_inconclusive(
+    aws: EmbeddedAws, status: int, body: bytes
+) -> None:
+    ec2 = client(aws, "ec2", EC2_CONFIG)
+    response = AWSResponse("", status, HTTPHeaders(), SimpleNamespace(stream=lambda: [body]))
+    ec2.meta.events.register("before-send", lambda **_: response)
+    with pytest.raises(Ec2Error) as error:
+        ElasticIpProvider(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
+    assert not error.value.is_permanent

@@ -1,0 +1,89 @@
+"""Verbs whose write others come before: nodes report while an operator asks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.requests import TRIES, RefusedError
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+
+pytestmark = pytest.mark.long
+
+
+class BusyStore:
+    """The shipped store, whose next writes each come after one of somebody else's."""
+
+    def __init__(self, local: Local, cluster: Cluster, rivals: int) -> None:
+        self._store, self._cluster, self.rivals = local.arbiter.store, cluster.id, rivals
+        self.rival: Callable[[], object] = self._report
+
+    def __getattr__(self, name: str) -> Any:
+        asked = getattr(self._store, name)
+        if name not in ("commit", "pause", "forget"):
+            return asked
+
+        def after_another(*arguments: Any) -> Any:
+            if self.rivals:
+                self.rivals -= 1
+                self.rival()
+            return asked(*arguments)
+
+        return after_another
+
+    def _report(self) -> None:
+        snapshot = self._store.read(self._cluster)
+        assert snapshot is not None
+        self._store.commit(snapshot, snapshot.addresses["eip"], ())
+
+
+def asked_while_busy(
+    local: Local, cluster: Cluster, rivals: int, request: dict[str, Any]
+) -> dict[str, Any]:
+    local.settle_on_n1(cluster)
+    local.wait(1)
+    store = BusyStore(local, cluster, rivals)
+    arbiter = replace(local.arbiter, store=store)
+    return operate(arbiter, {"cluster": cluster.id, **request}, "request-1")
+
+
+@pytest.mark.parametrize(
+    ("request_", "outcome"),
+    [
+        ({"verb": "switchover", "holder": "n1", "target": "n2"}, "accepted"),
+        ({"verb": "pause", "minutes": 5}, "paused"),
+        ({"verb": "forget", "node": "n2"}, "forgotten"),
+    ],
+    ids=lambda value: value["verb"] if isinstance(value, dict) else "",
+)
+def test_a_verb_that_others_came_before_is_carried_out_once(
+    cluster: Cluster, local: Local, request_: dict[str, Any], outcome: str
+) -> None:
+    assert asked_while_busy(local, cluster, 3, request_)["outcome"] == outcome
+    lines = [line["sentence"]["S"] for line in cluster.history("note")]
+    assert len([line for line in lines if line.startswith(request_["verb"])]) == 1
+
+
+def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, local: Local) -> None:
+    pause = {"verb": "pause", "cluster": cluster.id, "minutes": 5}
+    resume = {"verb": "resume"}
+    assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
+    local.operate(pause)
+    assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
+    assert cluster.snapshot.paused_until_ms == 0
+    local.operate(pause)
+    store = BusyStore(local, cluster, rivals=1)
+    store.rival = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
+    with pytest.raises(RefusedError, match=r"by bob.*came after your `resume`"):
+        operate(replace(local.arbiter, store=store), {**resume, "cluster": cluster.id}, "r")
+    assert cluster.snapshot.paused_until_ms > local.now_ms
+
+
+def test_it_gives_up_where_others_never_cease(cluster: Cluster, local: Local) -> None:
+    with pytest.raises(RefusedError, match="the state changed meanwhile and nothing was done"):
+        asked_while_busy(local, cluster, TRIES, {"verb": "failover", "target": "n2"})
+    assert cluster.holder == "n1"

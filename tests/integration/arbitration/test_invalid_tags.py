@@ -1,0 +1,215 @@
+"""Tags that nobody can read are told and never taken for something else; facts are read again."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_instance_tags
+from eip_arbiter.decision.models import Node
+from eip_contract.report import ReportRejected
+from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+from support.local_reconciler import Watched
+
+from lab.embedded.cloud import EmbeddedAws
+
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
+def test_what_is_no_whole_number_is_told_with_its_value(value: str) -> None:
+    told = validate_address_tags({"eip-arbiter:private-ip-index": value})
+    assert told.endswith("not a whole number from 0 on")
+    assert ascii(value) in told
+    assert "0 is taken" in validate_instance_tags(
+        {"eip-arbiter:priority": value}, ("eni-a",), "eni-a"
+    )
+
+
+def test_an_address_of_a_carrier_does_not_end_the_check_of_all_clusters() -> None:
+    tags = [{"Key": TAG_CLUSTER, "Value": "web"}]
+    carriers = {"AllocationId": "eipalloc-1", "CarrierIp": "198.51.100.7", "Tags": tags}
+    client: Any = SimpleNamespace(describe_addresses=lambda **_: {"Addresses": [carriers]})
+    (address,) = ElasticIpProvider(client).tagged()["web"].addresses
+    assert address.ip == "198.51.100.7"
+
+
+@pytest.mark.parametrize("value", ["", "0", "1", "014"])
+def test_whole_numbers_and_empty_values_are_well(value: str) -> None:
+    assert validate_address_tags({"eip-arbiter:private-ip-index": value}) == ""
+    assert validate_instance_tags({"eip-arbiter:priority": value}, ("eni-a",), "eni-a") == ""
+
+
+def test_other_tags_are_told_as_well() -> None:
+    interfaces = ("eni-a", "eni-b")
+    assert validate_instance_tags({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
+    gone = validate_instance_tags({"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a")
+    assert gone == (
+        "its tag eip-arbiter:interface is 'eni-gone', none of its interfaces: eni-a is taken"
+    )
+    for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
+        assert validate_instance_tags({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
+    ture = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
+    assert (
+        ture == "its tag eip-arbiter:nofailover is 'ture', neither true nor false: false is taken"
+    )
+    assert "not the name" in validate_address_tags({"eip-arbiter:resource": "a b"})
+
+
+@pytest.fixture
+def ec2(aws: EmbeddedAws) -> Any:
+    return aws.client("ec2", "looks")
+
+
+@pytest.fixture
+def watched(local: Local, cluster: Cluster) -> Watched:
+    local.settle_on_n1(cluster)
+    return Watched(local, cluster)
+
+
+def tag(ec2: Any, resource: str, name: str, value: str) -> None:
+    ec2.create_tags(Resources=[resource], Tags=[{"Key": f"eip-arbiter:{name}", "Value": value}])
+
+
+def allocation(cluster: Cluster) -> str:
+    return cluster.world.addresses["eip"].allocation_id
+
+
+def node(cluster: Cluster, name: str) -> Node:
+    return cluster.snapshot.nodes[cluster.instance(name)]
+
+
+def ill(local: Local, cluster: Cluster) -> str:
+    """What the doctor complains about."""
+    reader = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
+    inspection = Inspection(local.arbiter, reader, ec2=Ec2(local.ec2))
+    answer = inspection.doctor({"cluster": cluster.id})
+    return "" if answer["outcome"] == "ok" else str(answer["sentence"])
+
+
+class TestAnAddress:
+    @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
+    def test_whose_index_is_nonsense_stays_where_it_is_and_is_told(
+        self, ec2: Any, watched: Watched, cluster: Cluster, value: str
+    ) -> None:
+        before = cluster.address
+        tag(ec2, allocation(cluster), "private-ip-index", value)
+        for _ in range(2):
+            watched.local.wait(120)
+            watched.calm()
+            watched.look(1)
+        assert cluster.address == before
+        assert f"its tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
+        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"], "people are told"
+        assert "not a whole number from 0 on" in ill(watched.local, cluster)
+        tag(ec2, allocation(cluster), "private-ip-index", "0")
+        watched.calm()
+        watched.look(1)
+        assert watched.problems == ""
+
+    def test_whose_service_is_to_wait_for_it_is_registered_so(
+        self, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        assert cluster.address.serve_without
+        tag(ec2, allocation(cluster), "serve-without", "no")
+        watched.calm()
+        watched.look()
+        assert not cluster.address.serve_without
+
+    def test_that_no_cluster_has_yet_is_refused_with_the_reason(
+        self, ec2: Any, cluster: Cluster, local: Local
+    ) -> None:
+        tag(ec2, allocation(cluster), "private-ip-index", "one")
+        with pytest.raises(ReportRejected, match="private-ip-index is 'one', not a whole number"):
+            local.hear(cluster.claims("n1", lost=()))
+
+    def test_that_is_new_beside_a_good_one_waits(
+        self, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        other = ec2.allocate_address(Domain="vpc")["AllocationId"]
+        tag(ec2, other, "cluster", cluster.id)
+        tag(ec2, other, "resource", "vip")
+        tag(ec2, other, "private-ip-index", "second")
+        watched.calm()
+        watched.look()
+        assert set(cluster.snapshot.addresses) == {"eip"}
+        assert "private-ip-index is 'second'" in watched.problems
+        assert TAG_CLUSTER not in watched.problems
+
+    def test_that_is_tagged_for_another_private_address_later_is_moved_there(
+        self, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        """All agents restart, or none does: the watch sees it as well."""
+        for name in ("n1", "n2"):
+            interface = cluster.world.nodes[name].interface_id
+            ec2.assign_private_ip_addresses(
+                NetworkInterfaceId=interface, SecondaryPrivateIpAddressCount=1
+            )
+        tag(ec2, allocation(cluster), "private-ip-index", "1")
+        for incarnation in (2, 3):
+            watched.local.hear(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
+            watched.local.hear(cluster.stands_by("n2", incarnation=incarnation))
+        assert cluster.address.private_ip_index == 1
+        (place,) = ec2.describe_addresses(AllocationIds=[allocation(cluster)])["Addresses"]
+        assert place["PrivateIpAddress"] == node(cluster, "n1").private_ips[1]
+
+
+class TestANode:
+    def test_whose_interface_tag_names_none_is_told_in_log_state_and_doctor(
+        self, aws: EmbeddedAws, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        before = node(cluster, "n2")
+        tag(ec2, before.instance_id, "interface", "eni-gone")
+        watched.calm()
+        watched.look(1)
+        says = f"'eni-gone', none of its interfaces: {before.interface_id} is taken"
+        assert says in str(watched.local.told)
+        assert says in node(cluster, "n2").tag_errors
+        fact = "a tag of n2 is wrong. Its tag eip-arbiter:interface is"
+        assert f"{fact} {says}" in ill(watched.local, cluster)
+        item = aws.client("dynamodb", "looks").get_item(
+            TableName=cluster.table_name,
+            Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
+        )["Item"]
+        assert says in read_status(item).wrong_tags[before.instance_id], "what its agent reads"
+        ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
+        watched.look(1)
+        assert node(cluster, "n2").tag_errors == ""
+
+    def test_that_claims_without_its_private_address_is_looked_at_again(
+        self, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        """The secondary private address moves to a node right before its resource starts there."""
+        local, n1, n2 = watched.local, cluster.world.nodes["n1"], cluster.world.nodes["n2"]
+        floating = n1.private_ips[0].rpartition(".")[0] + ".77"
+
+        def assign(interface: str) -> None:
+            ec2.assign_private_ip_addresses(
+                NetworkInterfaceId=interface,
+                PrivateIpAddresses=[floating],
+                AllowReassignment=True,
+            )
+
+        assign(n1.interface_id)
+        tag(ec2, allocation(cluster), "private-ip-index", "1")
+        local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
+        local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
+        assert cluster.address.private_ip_index == 1
+        local.hear(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=60)
+        ec2.unassign_private_ip_addresses(
+            NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[floating]
+        )
+        local.hear(cluster.claims("n2", lost=()), after_seconds=1)
+        assert cluster.holder != "n2", "the address is not there"
+        ec2.assign_private_ip_addresses(
+            NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[floating]
+        )
+        for _ in range(30):
+            local.hear(cluster.claims("n2", lost=()), after_seconds=0.25)
+        assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

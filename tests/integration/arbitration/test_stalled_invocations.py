@@ -1,0 +1,85 @@
+"""Invocations that are held up between a grant and its call."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from eip_arbiter.decision.models import Phase
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+from support.moves import ASSOCIATE, StallsAfterTheGrant
+
+from lab.embedded.cloud import EmbeddedAws
+
+
+def test_an_invocation_that_was_held_up_does_not_call_ec2_too_late_to_finish(
+    cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    claim = local.n1_dies(cluster)
+    policy = local.arbiter.policy
+    stalls = StallsAfterTheGrant(
+        local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000 + 0.001
+    )
+    # The per-minute check has time to spare, so only the move's deadline limits its call.
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
+    replace(arbiter, store=stalls).on_report(claim, local.now_ms)
+    assert ASSOCIATE not in local.calls.made
+    assert local.told.of("count") == ["MoveFailed"]
+    assert "DeadlineTooNear" in str(local.told)
+    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
+    soon_ms = local.now_ms + policy.retry_delay_ms
+    assert cluster.address.deadline_ms == soon_ms, "no call is under way that could land"
+
+
+def test_an_invocation_that_was_held_up_a_little_moves(cluster: Cluster, local: Local) -> None:
+    local.settle_on_n1(cluster)
+    claim = local.n1_dies(cluster)
+    policy = local.arbiter.policy
+    stalls = StallsAfterTheGrant(local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000)
+    # The per-minute check has time to spare, so only the move's deadline limits its call.
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
+    replace(arbiter, store=stalls).on_report(claim, local.now_ms)
+    assert cluster.world.holder() == "n2"
+
+
+def seconds_until_moved(cluster: Cluster, local: Local, delay_seconds: float = 0.0) -> float:
+    """Repeat the claim of n2 as its agent does; each invocation is delayed after its commit."""
+    started_ms = local.now_ms
+    while cluster.world.holder() != "n2" and local.now_ms - started_ms < 30_000:
+        local.wait(0.25)
+        arbiter = replace(local.arbiter, store=StallsAfterTheGrant(local, delay_seconds))
+        arbiter.on_report(cluster.claims("n2", for_ms=5_000), local.now_ms)
+    return (local.now_ms - started_ms) / 1000
+
+
+@pytest.mark.parametrize("delay_seconds", [1.6, 3.0, 5.0])
+def test_move_is_resumed_after_two_seconds_when_the_function_had_no_time_to_call_ec2(
+    cluster: Cluster, local: Local, delay_seconds: float
+) -> None:
+    local.settle_on_n1(cluster)
+    claim = local.n1_dies(cluster)
+    stalls = StallsAfterTheGrant(local, delay_seconds)
+    replace(local.arbiter, store=stalls).on_report(claim, local.now_ms)
+    assert ASSOCIATE not in local.calls.made
+    assert seconds_until_moved(cluster, local) <= 2.25
+
+
+def test_move_completes_when_every_invocation_is_delayed(cluster: Cluster, local: Local) -> None:
+    local.settle_on_n1(cluster)
+    local.n1_dies(cluster)
+    assert seconds_until_moved(cluster, local, delay_seconds=1.6) <= 6
+
+
+def test_repair_is_resumed_after_two_seconds_when_only_a_read_from_ec2_failed(
+    aws: EmbeddedAws, cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    cluster.world.associate("n2")
+    fault = aws.faults.set("error", principal="local", operation="DescribeAddresses")
+    local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)
+    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
+    fault.clear()
+    local.hear(cluster.runs("n1", public_ips=()), after_seconds=2)
+    assert cluster.world.holder() == "n1"

@@ -1,0 +1,21 @@
+"""An address that no node uses stays where it is."""
+
+from __future__ import annotations
+
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+
+from lab.embedded.cloud import EmbeddedAws
+
+DAY_SECONDS = 86_400
+
+
+def test_it_stays_for_a_day_and_goes_to_the_next_node_that_claims_it(
+    aws: EmbeddedAws, cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    before, since = cluster.address, aws.journal.now()
+    local.hear(cluster.stands_by("n1", for_ms=1000 * DAY_SECONDS), after_seconds=DAY_SECONDS)
+    assert (cluster.address, cluster.moves(since)) == (before, [])
+    local.hear(cluster.claims("n2", lost=()), after_seconds=1)
+    assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

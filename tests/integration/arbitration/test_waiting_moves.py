@@ -1,0 +1,157 @@
+"""When an unfinished move waits, what ends the wait, and how operators see it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+from eip_arbiter.dashboard.pages import Dashboard, picture
+from eip_arbiter.decision.models import Phase
+from eip_arbiter.health.models import CheckResult
+from integration.arbitration.test_races import Meanwhile, long_running
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+from support.local_reconciler import Watched
+from support.moves import ASSOCIATE, after_the_deadline
+
+from lab.embedded.faults import Fault
+
+
+@pytest.fixture
+def unfinished(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> Cluster:
+    """Return a cluster in which n1 stopped reporting, and EC2 throttled the move to n2."""
+    local.settle_on_n1(cluster)
+    claim = local.n1_dies(cluster)
+    throttling = at_ec2("throttle")
+    local.hear(claim)
+    throttling.clear()
+    after_the_deadline(local)
+    local.forget()
+    return cluster
+
+
+@pytest.mark.parametrize("state", ["stopped", "failed"])
+def test_move_waits_while_the_target_does_not_run_the_service(
+    unfinished: Cluster, local: Local, state: str
+) -> None:
+    local.hear(unfinished.stands_by("n2", state=state))
+    assert ASSOCIATE not in local.calls.made
+    assert local.told.of("count") == [], "no failed move is counted"
+
+
+def test_move_resumes_when_the_previous_node_reports_stopped(
+    unfinished: Cluster, local: Local
+) -> None:
+    local.hear(unfinished.stands_by("n2"))
+    local.hear(unfinished.stands_by("n1"))
+    assert unfinished.world.holder() == "n2"
+
+
+def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
+    unfinished: Cluster, local: Local
+) -> None:
+    local.hear(unfinished.stands_by("n2"))
+    local.arbiter.on_instance_state(unfinished.instance("n1"), "stopped", local.now_ms)
+    assert unfinished.world.holder() == "n2"
+
+
+def test_move_keeps_waiting_when_the_stopped_target_can_no_longer_tell(
+    unfinished: Cluster, local: Local
+) -> None:
+    local.hear(unfinished.stands_by("n2"))
+    local.hear(unfinished.stands_by("n2", state="unknown"))
+    assert unfinished.world.holder() == "n1"
+    assert len(unfinished.history("note")) == 1, "the wait is recorded once"
+    local.hear(unfinished.claims("n2"))
+    assert unfinished.world.holder() == "n2"
+
+
+def test_move_waits_when_ec2_shows_the_target_as_stopped(unfinished: Cluster, local: Local) -> None:
+    local.arbiter.on_instance_state(unfinished.instance("n2"), "stopped", local.now_ms)
+    assert unfinished.world.holder() == "n1"
+
+
+def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
+    unfinished: Cluster, local: Local
+) -> None:
+    read_earlier = unfinished.snapshot
+    local.hear(unfinished.stands_by("n2"))
+    local.arbiter.reconcile(read_earlier)
+    assert unfinished.world.holder() == "n1"
+
+
+def test_manual_move_does_not_wait(
+    cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+) -> None:
+    local.settle_on_n1(cluster)
+    local.wait(60)
+    throttling = at_ec2("throttle")
+    local.operate({"verb": "move", "cluster": cluster.id, "target": "n2", "force": True})
+    throttling.clear()
+    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
+    local.hear(cluster.stands_by("n2"), after_seconds=10)
+    assert cluster.world.holder() == "n2"
+
+
+@pytest.mark.parametrize("verb", ["status", "doctor"])
+def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
+    unfinished: Cluster, local: Local, verb: str
+) -> None:
+    local.hear(unfinished.stands_by("n2"), after_seconds=120)
+    problems = local.operate({"verb": verb, "cluster": unfinished.id})["problems"]
+    assert {problem["severity"] for problem in problems} == {"at risk"}
+    assert "EC2" not in json.dumps(problems)
+    assert "move to n2 is waiting" in json.dumps(problems)
+    assert unfinished.instance("n2") not in [problem["about"] for problem in problems]
+
+
+def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
+    unfinished: Cluster, local: Local, board: Dashboard
+) -> None:
+    local.hear(unfinished.stands_by("n2"), after_seconds=120)
+    state = unfinished.snapshot
+    health = board.checker.check_cluster(state, CheckResult())
+    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
+    assert f"and has {unfinished.public_ip}. n2" in str(picture(health, nodes, {}))
+
+
+@pytest.mark.parametrize("metadata_shows_it", [True, False])
+def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
+    watched: Watched, at_ec2: Callable[..., Fault], metadata_shows_it: bool
+) -> None:
+    """The EC2 call took effect, but its response was lost."""
+    cluster, local = watched.cluster, watched.local
+    claim = local.n1_dies(cluster)
+    lost_responses = at_ec2("lost_reply")
+    local.hear(claim)
+    lost_responses.clear()
+    public_ips = (cluster.public_ip,) if metadata_shows_it else None
+    local.hear(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
+    if not metadata_shows_it:
+        watched.look(1)
+    assert cluster.address.phase is Phase.MOVING
+    assert local.operate({"verb": "status", "cluster": cluster.id})["severity"] == "down"
+
+
+def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
+    cluster: Cluster, local: Local
+) -> None:
+    """The slow call for n2 takes effect after n1 got the IP back and then stopped the service."""
+    local.settle_on_n1(cluster)
+    claim = local.n1_dies(cluster)
+
+    def fail_back_and_stop() -> None:
+        after_the_deadline(local)
+        local.hear(cluster.stands_by("n2"))
+        local.hear(cluster.claims("n1", lost=()))
+        local.hear(cluster.stands_by("n1"))
+        assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
+
+    slow = Meanwhile(local, fail_back_and_stop, slow=True)
+    replace(long_running(local), floating_ips=slow).on_report(claim, local.now_ms)
+    assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
+
+    local.hear(cluster.claims("n1", lost=()), after_seconds=2)
+    assert cluster.world.holder() == "n1"

@@ -1,0 +1,157 @@
+"""The real template at the embedded AWS, once for each module; a cluster of its own for each test.
+
+Only one embedded AWS at a time runs in a process, so it cannot outlive its module.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+from botocore.config import Config
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import build_arbiter
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.ec2 import ZoneCache, build_ec2
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.routes import Ec2ClientFactory
+from eip_arbiter.config import read_settings
+from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.health.problems import HealthChecker
+from support.cluster_driver import Cluster
+from support.fake_notifier import Silent
+from support.invocations import Invocations
+from support.local_arbiter import Local, client
+from support.local_reconciler import Watched
+
+from lab.embedded.cloud import EmbeddedAws
+from lab.embedded.fidelity import INSTANT
+from lab.embedded.world import World
+
+if TYPE_CHECKING:
+    from mypy_boto3_ec2 import EC2Client
+
+ROOT = Path(__file__).parents[2]
+
+_numbers = itertools.count(1)
+NewCluster = Callable[..., Cluster]
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
+    work_dir = tmp_path_factory.mktemp("aws")
+    # Retries without Lambda's minute.
+    with EmbeddedAws(
+        ROOT / "template.yaml",
+        work_dir=work_dir,
+        async_retry_seconds=(0.05, 0.05),
+        times=INSTANT,
+        minute_seconds=0,  # the watch looks when a test says so
+    ) as aws:
+        yield aws
+
+
+@pytest.fixture(scope="module")
+def invocations(running: EmbeddedAws) -> Invocations:
+    return Invocations(running)
+
+
+@pytest.fixture
+def aws(running: EmbeddedAws) -> Iterator[EmbeddedAws]:
+    yield running
+    running.faults.clear()
+
+
+@pytest.fixture(scope="module")
+def local_parts(running: EmbeddedAws) -> Local:
+    return Local(running)
+
+
+@pytest.fixture
+def local(local_parts: Local) -> Iterator[Local]:
+    arbiter = local_parts.arbiter
+    local_parts.forget()
+    yield local_parts
+    local_parts.arbiter = arbiter
+
+
+@pytest.fixture
+def new_cluster(
+    aws: EmbeddedAws, invocations: Invocations, local: Local, tmp_path: Path
+) -> NewCluster:
+    """Makes a cluster of so many nodes; further arguments are the world's."""
+
+    def make(nodes: int = 2, **more: object) -> Cluster:
+        cluster_id = f"web-{next(_numbers)}"
+        names = [f"n{number}" for number in range(1, nodes + 1)]
+        folder = tmp_path / cluster_id
+        world = World(aws, folder, cluster_id=cluster_id, node_names=names, **more)  # type: ignore[arg-type]
+        return Cluster(aws, world, invocations, local)
+
+    return make
+
+
+@pytest.fixture
+def cluster(new_cluster: NewCluster) -> Cluster:
+    return new_cluster()
+
+
+@pytest.fixture
+def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
+    settings = read_settings(aws.functions.get("Operate").spec.environment)
+    looks = client(aws, "ec2", EC2_CONFIG)
+    reader = DynamoDbFleetStore(local.dynamodb, settings.table_name)
+    ec2 = build_ec2(settings, looks, config=EC2_CONFIG)
+    return Inspection(local.arbiter, reader, ec2, looks.meta.region_name)
+
+
+@pytest.fixture
+def board(aws: EmbeddedAws, local: Local) -> Dashboard:
+    environment = aws.functions.get("Widget").spec.environment
+    return Dashboard(
+        reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
+        zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
+        checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
+        api_arn=environment["OPERATE_ARN"],
+    )
+
+
+@pytest.fixture
+def watched(cluster: Cluster, local: Local) -> Watched:
+    local.settle_on_n1(cluster)
+    return Watched(local, cluster)
+
+
+def moving_routes(
+    aws: EmbeddedAws, local: Local, for_routes: Ec2ClientFactory | None = None, **environment: str
+) -> None:
+    """Makes the arbiter that of a stack that moves routes.
+
+    `for_routes` makes the clients for them; `environment` is added to the function's.
+    """
+    shipped = aws.functions.get("Arbitrate").spec.environment
+    ec2 = local.ec2 = client(aws, "ec2", EC2_CONFIG)
+
+    def make(config: Config) -> EC2Client:
+        made: EC2Client = ec2 if config is EC2_CONFIG else client(aws, "ec2", config)
+        return made
+
+    arbiter = build_arbiter(
+        {**shipped, "ROUTES": "yes", **environment},
+        dynamodb=local.dynamodb,
+        ec2=ec2,
+        events=client(aws, "events", EVENTS_CONFIG),
+        telemetry=local.told,
+        for_routes=for_routes or make,
+    )
+    local.arbiter = replace(arbiter, notifier=Silent(), clock=lambda: local.now_ms)
+
+
+@pytest.fixture
+def routing(aws: EmbeddedAws, local: Local) -> Local:
+    moving_routes(aws, local)
+    return local

@@ -1,0 +1,27 @@
+"""The browser of the tests that need one."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from needs import needed
+from selenium.webdriver import Chrome
+from support.chromium import chromium
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """A browser that is missing skips a test by name; in CI it fails."""
+    if item.get_closest_marker("browser") is None:
+        return
+    for name in ("chromium", "chromedriver"):
+        needed(name, there=shutil.which(name) is not None)
+
+
+@pytest.fixture
+def browser(tmp_path: Path) -> Iterator[Chrome]:
+    driver = chromium(tmp_path / "profile")
+    yield driver
+    driver.quit()

@@ -1,0 +1,1 @@
+"""Drivers, builders and fakes that the tests share."""

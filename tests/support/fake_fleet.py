@@ -1,0 +1,198 @@
+"""The dashboard over clusters from memory, at a fixed instant: for tests and for pictures."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord, HealthChecker
+from eip_contract.report import ReasonCode
+
+from support.builders import (
+    N1,
+    N2,
+    N3,
+    NOW,
+    POLICY,
+    address,
+    holding,
+    refused,
+    snapshot,
+    standing_by,
+)
+
+ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
+ZONES = {N1: "eu-central-1a", N2: "eu-central-1b", N3: "eu-central-1c"}
+MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
+
+
+@dataclass
+class Clusters:
+    """Implements all that a `Board` reads from."""
+
+    reads: Mapping[str, ClusterRecord]
+    lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
+    seen_outside: Mapping[str, ProbeResult] = field(default_factory=dict)
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        return frozenset(self.reads)
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
+        nowhere = "the table has no state of it"
+        return [self.reads.get(each, ClusterRecord(each, error=nowhere)) for each in cluster_ids]
+
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        return tuple(self.lines.get(cluster_id, ()))[:limit]
+
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        return self.reads[cluster_id].last_check
+
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
+        return self.seen_outside
+
+    def get_zones(self, _instance_ids: Sequence[str]) -> Mapping[str, str]:
+        return ZONES
+
+
+def board(clusters: Clusters) -> Dashboard:
+    """The shipped board over these."""
+    return Dashboard(
+        reader=clusters,
+        zones=clusters,
+        checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
+        api_arn=f"{ARN}-Operate",
+    )
+
+
+def runs(number: int = 1, **changes: Any) -> Node:
+    """A node that has run the resource for days."""
+    return holding(number, **{"for_ms": 3 * DAY_MS, "public_ips": ("203.0.113.10",), **changes})
+
+
+def waits(number: int = 2, **changes: Any) -> Node:
+    """A node that has stood by for days."""
+    return standing_by(number, **{"for_ms": 3 * DAY_MS, "public_ips": (), **changes})
+
+
+def cluster(
+    name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **changes: Any
+) -> ClusterRecord:
+    """A cluster by its name; `at` are changes of its address, all others of the cluster."""
+    number = sum(name.encode()) % 250
+    where = {"changed_at_ms": NOW - 3 * DAY_MS, "public_ip": f"203.0.113.{number}", **(at or {})}
+    made = snapshot(
+        *(_showing(n, where["public_ip"]) for n in nodes or (runs(), waits())), at=address(**where)
+    )
+    return ClusterRecord(name, replace(made, cluster_id=name, **changes))
+
+
+def _showing(node: Node, public_ip: Any) -> Node:
+    report = node.report
+    return (
+        replace(node, report=replace(report, public_ips=(public_ip,)))
+        if report and report.public_ips
+        else node
+    )
+
+
+def ill() -> list[ClusterRecord]:
+    """One cluster for each kind of trouble that people meet."""
+    lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
+    alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
+    order = FailoverRequest(
+        "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
+    )
+    banned: dict[str, Any] = {
+        "could_run": False,
+        "next_node": "",
+        "reason": "constraint cli-ban-eip keeps eip off",
+        "reason_code": ReasonCode.BANNED_BY_COMMAND,
+    }
+    return [
+        cluster(
+            "payments",
+            runs(**lost),
+            waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
+            at={"replies": refused(N2, NOW - 93_000)},
+        ),
+        cluster(
+            "mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",), **banned)
+        ),
+        cluster("search", runs(), waits(failing=("/srv is read-only",))),
+        cluster(
+            "wiki",
+            runs(),
+            waits(),
+            paused_until_ms=NOW + HOUR_MS,
+            paused_by="by alice: “kernel update”",
+        ),
+        cluster(
+            "chat",
+            runs(),
+            waits(),
+            at={"request": order},
+        ),
+    ]
+
+
+def well(count: int) -> list[ClusterRecord]:
+    """Calm clusters, named as people name them."""
+    names = ("api", "auth", "billing", "build", "cache", "db", "dns", "files", "git", "ldap")
+    return [cluster(f"{names[n % len(names)]}-{n // len(names) + 1:02d}") for n in range(count)]
+
+
+def fleet(*reads: ClusterRecord, **more: Any) -> Clusters:
+    return Clusters({read.cluster_id: read for read in reads}, **more)
+
+
+def evidence(*nodes: Node) -> str:
+    """The reports of nodes as a line of history keeps them."""
+    return json.dumps(
+        {
+            n.instance_id: {
+                "node": n.name,
+                "received_at_ms": n.report.received_at_ms,
+                "late_ms": 0,
+                "resources": {r: s.state for r, s in n.report.resources.items()},
+            }
+            for n in nodes
+            if n.report
+        }
+    )
+
+
+def moved() -> Clusters:
+    """One cluster, half an hour after its active node lost its power and the other took over."""
+    at_ms = NOW - 31 * MINUTE_MS
+    known = evidence(
+        holding(1, ago_ms=NOW - at_ms + 3_940),
+        standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
+    )
+    facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
+    text = f"n2 gets 203.0.113.10 (eip) under term 8: {facts.reason}"
+    lines = (
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, known, "R070", facts),
+        HistoryEntry(
+            "web", 38, "*", 0, at_ms - 5 * DAY_MS, "note",
+            "web fails over automatically again (by alice)", "", "resume",
+        ),
+        HistoryEntry(
+            "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "note",
+            "web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
+            "", "pause",
+        ),
+    )  # fmt: skip
+    nodes = (waits(1, for_ms=29 * MINUTE_MS), runs(2, for_ms=NOW - at_ms - 230))
+    at = {
+        "holder": N2,
+        "term": 8,
+        "rule": "R070",
+        "changed_at_ms": at_ms + 31,
+        "public_ip": "203.0.113.10",
+    }
+    return fleet(cluster("web", *nodes, at=at), lines={"web": lines})

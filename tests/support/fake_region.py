@@ -1,0 +1,231 @@
+"""Two clusters in a memory store, which tests hold to the DynamoDB store elsewhere.
+
+In front of it are the shipped handlers, and a fake EC2 that only notes what it is asked for.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from eip_arbiter.api.handler import ApiHandler
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.app import ArbitrationHandler
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
+from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord
+from eip_arbiter.ports import Association, TaggedAddresses, TagScan
+from eip_contract.envelope import build_event_source
+from eip_contract.report import DETAIL_TYPE
+from hypothesis import HealthCheck, settings
+from hypothesis import strategies as st
+from simulation.memory_store import MemoryStore
+
+from support import builders
+from support.fake_notifier import Silent
+from support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
+from support.local_arbiter import Told
+
+ROOT = Path(__file__).parents[2]
+SCHEMA = json.loads((ROOT / "events" / "node-report.schema.json").read_text())
+
+
+OF_CLUSTER = {
+    "web": [builders.instance_id(1), builders.instance_id(2)],
+    "other": [builders.instance_id(5), builders.instance_id(6)],
+}
+STRANGER = builders.instance_id(9)
+CONTEXT = FakeLambdaContext(9_000)
+"""What Lambda's runtime tells a handler of its invocation."""
+
+THOROUGH = settings(
+    max_examples=60,
+    deadline=None,
+    derandomize=True,
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
+)
+
+
+@dataclass
+class FakeEc2:
+    """Tags as they are at EC2, and associations as they were asked for; and what a reader needs."""
+
+    asked: list[tuple[str, str]] = field(default_factory=list)
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,
+        _instance_id: str = "",
+        *,
+        take: bool = True,
+        told: bool = False,
+    ) -> str:
+        assert private_ip
+        assert isinstance(take, bool)
+        assert isinstance(told, bool)
+        self.asked.append((allocation_id, interface_id))
+        return f"eipassoc-{len(self.asked)}"
+
+    def disassociate(self, association_id: str) -> None:
+        assert association_id.startswith("eipassoc-")
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        assert allocation_id
+        assert after_ms <= LOOK_AGAIN_MS
+        return None
+
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
+        for cluster_id, instances in OF_CLUSTER.items():
+            if instance_id in instances:
+                return cluster_id, Node(instance_id, f"eni-{instance_id}", ("10.0.0.10",))
+        return None
+
+    def describe_tagged_nodes(self) -> dict[str, tuple[str, Node]]:
+        return {}
+
+    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
+        return [("the whole Internet reaches it", True)]
+
+    def scan_tags(self) -> TagScan:
+        return TagScan(
+            {
+                cluster_id: TaggedAddresses(
+                    self.describe_addresses(cluster_id), {f"eipalloc-{cluster_id}": None}
+                )
+                for cluster_id in OF_CLUSTER
+            }
+        )
+
+    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
+        return "UnauthorizedOperation" if interface_id.endswith("2") else None
+
+    def find_sibling_interfaces(self, _cluster_id: str, _nodes: object) -> set[str]:
+        return set()
+
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
+        if cluster_id not in OF_CLUSTER:
+            return ()
+        return (Address("eip", f"eipalloc-{cluster_id}", f"203.0.113.{len(cluster_id)}"),)
+
+
+class Region:
+    """The shipped arbiter behind a shipped handler; time passes with each event."""
+
+    def __init__(self) -> None:
+        self.now_ms = builders.NOW
+        self.store, self.ec2, self.told = MemoryStore(), FakeEc2(), Told()
+        self.arbiter = Arbiter(
+            store=self.store,
+            floating_ips=self.ec2,
+            inventory=self.ec2,
+            telemetry=self.told,
+            policy=builders.POLICY,
+            clock=lambda: self.now_ms,
+            notifier=Silent(),
+        )
+        self._seq = 0
+        for cluster_id, instances in OF_CLUSTER.items():
+            for number, instance in enumerate(instances, 1):
+                state = "started" if number == 1 else "stopped"
+                self.handle(self.event(cluster_id, instance, number, state=state))
+        assert self.holders() == {c: instances[0] for c, instances in OF_CLUSTER.items()}
+
+    def event(self, cluster_id: str, instance: str, number: int, **changes: Any) -> dict[str, Any]:
+        """A good report's envelope."""
+        self._seq += 1
+        report = builders.node_report(number, seq=self._seq, **changes)
+        detail = {**report.to_detail(), "cluster_id": cluster_id, "instance_id": instance}
+        return envelope(instance, detail)
+
+    def handle(self, event: Any) -> None:
+        """Invoke the arbitration handler in a new execution environment."""
+        ArbitrationHandler(self.arbiter)(event, CONTEXT)
+
+    def operate(self, payload: Any) -> Any:
+        """As an operator would invoke it."""
+        inspection = Inspection(self.arbiter, reader=self, ec2=self.ec2)
+        return ApiHandler(inspection, lambda _message: None)(payload, CONTEXT)
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        """As the verb `list` asks for them."""
+        return frozenset(OF_CLUSTER)
+
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+        pass
+
+    def clear(self, _snapshot: object) -> bool:
+        return False
+
+    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a sentence", "", "R050"),)[
+            :limit
+        ]
+
+    def read_last_check(self, _cluster_id: str) -> CheckResult:
+        return CheckResult()
+
+    def read_probe_results(self) -> dict[str, ProbeResult]:
+        return {}
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
+        """Their states, for the same."""
+        return (ClusterRecord(each, self.store.read(each)) for each in cluster_ids)
+
+    def state(self) -> dict[str, ClusterState | None]:
+        return {cluster_id: self.store.read(cluster_id) for cluster_id in OF_CLUSTER}
+
+    def holders(self) -> dict[str, str | None]:
+        state = self.state()
+        return {c: s.addresses["eip"].holder for c, s in state.items() if s is not None}
+
+
+def envelope(instance: str, detail: Any) -> dict[str, Any]:
+    return {
+        "version": "0",
+        "id": "event-1",
+        "detail-type": DETAIL_TYPE,
+        "source": build_event_source("aws", REGION, ACCOUNT, instance),
+        "account": ACCOUNT,
+        "time": "2026-11-25T12:00:00Z",
+        "region": REGION,
+        "resources": [],
+        "detail": detail,
+    }
+
+
+def request(instance: str, detail: Any) -> dict[str, Any]:
+    """What Lambda gives the function for a call of its URL that an instance has signed."""
+    return {
+        "version": "2.0",
+        "requestContext": {
+            "accountId": ACCOUNT,
+            "authorizer": {
+                "iam": {"userArn": f"arn:aws:sts::{ACCOUNT}:assumed-role/node/{instance}"}
+            },
+            "timeEpoch": builders.NOW,
+        },
+        "body": json.dumps(detail),
+        "isBase64Encoded": False,
+    }
+
+
+JSON = st.recursive(
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False)
+    | st.text(max_size=12)
+    | st.sampled_from(["eip", "web", "other", builders.N1, "started", "\x00", "<b>", "A" * 2000]),
+    lambda inner: (
+        st.lists(inner, max_size=4) | st.dictionaries(st.text(max_size=8), inner, max_size=4)
+    ),
+    max_leaves=8,
+)
+"""Anything that JSON can say, with words that mean something here among it."""

@@ -1,0 +1,111 @@
+"""The shipped watch in this process, at instants that a test sets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
+from eip_arbiter.aws.ec2 import Ec2, Kinds
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.problems import FleetReader
+from eip_arbiter.ports import TagScan
+from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
+
+from support.cluster_driver import Cluster
+from support.lambda_context import FakeLambdaContext
+from support.local_arbiter import Local
+
+CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
+
+
+class Heard:
+    """An announcer that keeps what it is given, but for heartbeats."""
+
+    def __init__(self) -> None:
+        self.said: list[Notification] = []
+
+    def enqueue(self, announcement: Notification) -> None:
+        if announcement.detail_type != HEARTBEAT:
+            self.said.append(announcement)
+
+    def flush(self) -> bool:
+        return True
+
+    @property
+    def kinds(self) -> list[str]:
+        return [announcement.detail_type for announcement in self.said]
+
+
+class OnlyOne(Ec2):
+    """EC2 as it would be if there were no other cluster."""
+
+    def __init__(self, client: Any, cluster_id: str, kinds: Kinds | None = None) -> None:
+        super().__init__(client)
+        self._kinds = (kinds or self)._kinds  # noqa: SLF001 - of its own base class
+        self._cluster_id = cluster_id
+
+    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
+        found = super().scan_tags(cluster_id)
+        mine = {c: tagged for c, tagged in found.clusters.items() if c == self._cluster_id}
+        return replace(found, clusters=mine)
+
+
+class Forgetful(DynamoDbFleetStore):
+    """A memory that begins without any cluster, since the table has those of other tests."""
+
+    kept: frozenset[str] = frozenset()
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        return self.kept
+
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
+        self.kept = cluster_ids
+
+    def record_run(self, at_ms: int) -> int:  # noqa: ARG002
+        """Tests let hours pass between two looks, and mean no outage by that."""
+        return 0
+
+
+class Watched:
+    """The shipped watch in this process, over one cluster."""
+
+    def __init__(self, local: Local, cluster: Cluster) -> None:
+        self.local, self.cluster = local, cluster
+        self.heard = Heard()
+        self.gauges: list[Mapping[str, float]] = []
+        local.arbiter = replace(local.arbiter, notifier=self.heard)
+        self.watch = Reconciler(
+            arbiter=local.arbiter,
+            ec2=OnlyOne(local.ec2, cluster.id),
+            fleet_store=Forgetful(local.dynamodb, cluster.table_name),
+            gauges=self.gauges.append,
+        )
+
+    def look(self, after_seconds: float = 60) -> dict[str, int]:
+        self.local.wait(after_seconds)
+        context = FakeLambdaContext(self.local.timeouts_ms["Watch"])
+        return ReconcilerHandler(self.watch)({}, context)
+
+    def calm(self, **of_n2: Any) -> None:
+        """Both nodes report, as they do between two looks."""
+        self.local.hear(self.cluster.runs("n1"))
+        self.local.hear(self.cluster.stands_by("n2", **of_n2))
+
+    @property
+    def seen(self) -> CheckResult:
+        return self.watch.fleet_store.read_last_check(self.cluster.id)
+
+    @property
+    def problems(self) -> str:
+        """The reasons of all that the last look found."""
+        episodes = self.seen.alerts.values()
+        return " ".join(each.problem.details for each in episodes if not each.cleared_at_ms)
+
+
+def writable(memory: FleetReader) -> DynamoDbMemory:
+    """The same memory as the watch itself has it."""
+    assert isinstance(memory, DynamoDbMemory)
+    return memory

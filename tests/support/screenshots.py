@@ -1,0 +1,105 @@
+"""`make screenshots`: the dashboard's pictures for the README and the docs, into `docs/pictures/`.
+
+The data is always the same. Chromium draws it, with the fonts of the machine.
+"""
+
+from __future__ import annotations
+
+import base64
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).parents[2]
+SOURCES = ("", "tests", "layers/contract/src", "layers/core/src")
+sys.path[:0] = [str(ROOT / part) for part in SOURCES]
+
+from selenium.webdriver import Chrome  # noqa: E402
+
+from lab.demo_page import Visit, dashboard  # noqa: E402
+from lab.playground import Playground  # noqa: E402
+from lab.widget_page import cleaned  # noqa: E402
+from support.chromium import chromium  # noqa: E402 - the path comes first
+from support.fake_fleet import ARN, Clusters, board, fleet, ill, moved, well  # noqa: E402
+
+PICTURES = ROOT / "docs" / "pictures"
+WIDTH = 1200
+
+
+class _Nodes:
+    """Two nodes that nobody breaks."""
+
+    nodes = ("n1", "n2")
+
+    def __getattr__(self, _what: str) -> Callable[..., None]:
+        return lambda *_arguments: None
+
+
+def show(
+    browser: Chrome,
+    clusters: Clusters,
+    folder: Path,
+    *,
+    size: tuple[int, int],
+    theme: str = "light",
+    cluster: str = "",
+    playground: Playground | None = None,
+) -> None:
+    """Has the browser show a page of the dashboard as the local demo does."""
+    event = {"cluster": cluster, "widgetContext": {"theme": theme}}
+    widget = cleaned(board(clusters).render(event, f"{ARN}-Widget"))
+    visit = Visit("a-token", dark=theme == "dark")
+    file = folder / "page.html"
+    file.write_text(dashboard(widget, f"{ARN}-Widget", visit, playground, "a-nonce"))
+    width, height = size
+    metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+    browser.get(file.as_uri())
+
+
+def keep(browser: Chrome, name: str, selector: str, margin: int = 12) -> None:
+    """Keeps what an element shows, with a margin."""
+    rect = browser.execute_script(
+        "const box = document.querySelector(arguments[0]).getBoundingClientRect();"
+        "return [box.x, box.y, box.width, box.height]",
+        selector,
+    )
+    x, y, width, height = rect
+    clip = {
+        "x": max(0, x - margin),
+        "y": max(0, y - margin),
+        "width": width + 2 * margin,
+        "height": height + 2 * margin,
+        "scale": 1,
+    }
+    asked = {"format": "png", "captureBeyondViewport": True, "clip": clip}
+    taken = browser.execute_cdp_cmd("Page.captureScreenshot", asked)
+    PICTURES.mkdir(exist_ok=True)
+    (PICTURES / f"{name}.png").write_bytes(base64.b64decode(taken["data"]))
+
+
+def main() -> None:
+    """Takes them all."""
+    with tempfile.TemporaryDirectory(prefix="eip-arbiter-pictures-") as made:
+        folder, size = Path(made), (WIDTH, 800)
+        browser = chromium(folder / "profile")
+        try:
+            show(browser, fleet(*ill(), *well(295)), folder, size=size)
+            keep(browser, "dashboard-fleet", "#widget")
+            show(browser, moved(), folder, size=size)
+            keep(browser, "dashboard-cluster", "#widget")
+            nodes: Any = _Nodes()
+            broken = Playground(nodes, broken={"ring"})
+            apart = fleet(*ill()[:1])
+            show(browser, apart, folder, size=size, theme="dark", playground=broken)
+            keep(browser, "demo", "body", margin=0)
+        finally:
+            browser.quit()
+    for picture in sorted(PICTURES.glob("*.png")):
+        print(f"{picture.relative_to(ROOT)}  {picture.stat().st_size // 1000} KB")  # noqa: T201
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,212 @@
+"""Request outcomes and the CLI's behavior do not depend on the text of history or responses.
+
+The shipped CLI calls the shipped API handler, which runs on an in-memory store and a fake EC2.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from eip_arbiter.api.commands import operate
+from eip_arbiter.api.handler import ApiHandler
+from eip_arbiter.api.queries import Inspection
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.decision.models import HistoryEntry
+from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.problems import ClusterRecord
+from eip_arbiter.ports import Ec2Error, FailureKind
+from eip_arbiter_cli import commands
+from eip_arbiter_cli.__main__ import main
+from eip_arbiter_cli.client import ControlPlane, Exit
+from eip_contract.report import ReasonCode, RequestProgress
+from simulation.memory_store import MemoryStore
+from support.builders import NOW, POLICY, node_report
+from support.fake_notifier import Silent
+from support.fake_region import CONTEXT, FakeEc2
+from support.local_arbiter import Told
+from support.noise import VARIANTS, Noise, strip_text
+
+REQUEST_ID = "switchover-0"
+SWITCHOVER = "switchover web --to n2 --yes"
+BANNED = {"could_run": False, "next_node": "", "reason_code": ReasonCode.BANNED_BY_COMMAND}
+
+Step = tuple[int, dict[str, Any]] | dict[str, Any]
+"""A node's number and how its report differs from an idle one, or another operator's request."""
+
+
+class DryRunFakeEc2(FakeEc2):
+    """A fake EC2 whose dry runs succeed unless it is throttled."""
+
+    is_throttled = False
+
+    def dry_run(self, *_arguments: str) -> None:
+        if self.is_throttled:
+            raise Ec2Error("RequestLimitExceeded", "slow down", FailureKind.THROTTLED)
+
+
+class FakeStack:
+    """The control plane of one cluster. One step happens whenever a request waits."""
+
+    def __init__(self, steps: Sequence[Step], noise: Noise | None) -> None:
+        self.now_ms, self.store, self.ec2 = NOW, MemoryStore(), DryRunFakeEc2()
+        self.arbiter = Arbiter(
+            self.store, self.ec2, self.ec2, Told(), POLICY, lambda: self.now_ms, Silent()
+        )
+        self.exchanges: list[Any] = []
+        self._steps, self._noise, self._seq = list(steps), noise, itertools.count(1)
+
+    def report(self, number: int, changes: Mapping[str, Any]) -> None:
+        self.now_ms += 10
+        report = node_report(number, seq=next(self._seq), public_ips=(), **changes)
+        self.arbiter.on_report(report, self.now_ms)
+
+    def invoke(self, _verb: str, payload: Mapping[str, Any]) -> Any:
+        inspection = Inspection(self.arbiter, self, self.ec2)
+        handler = ApiHandler(inspection, lambda _message: None, self._run_next_step)
+        response = json.loads(json.dumps(handler(payload, CONTEXT)))
+        self.exchanges.append((payload, strip_text(response)))
+        return self._noise.replace_in_json(response) if self._noise else response
+
+    def sleep(self, seconds: float) -> None:
+        self.now_ms += int(1000 * seconds)
+
+    def _run_next_step(self, _seconds: float) -> None:
+        self.sleep(1)
+        step = self._steps.pop(0) if self._steps else (2, {"request": progress("seen")})
+        if isinstance(step, dict):
+            operate(self.arbiter, {"cluster": "web", **step}, "invocation-2")
+        else:
+            self.report(*step)
+
+    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        return tuple(reversed(self.store.history.values()))[:limit]
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        return frozenset({"web"})
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
+        return (ClusterRecord(each, self.store.read(each)) for each in cluster_ids)
+
+    def read_last_check(self, _cluster_id: str) -> CheckResult:
+        return CheckResult()
+
+    def read_probe_results(self) -> dict[str, ProbeResult]:
+        raise NotImplementedError
+
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+        raise NotImplementedError
+
+    def clear(self, _snapshot: object) -> bool:
+        raise NotImplementedError
+
+
+def progress(state: str) -> RequestProgress:
+    return RequestProgress(REQUEST_ID, state, "details from the agent")
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """One run of the CLI while n1 is the active node.
+
+    Attributes:
+        command: The command line.
+        status: The expected exit status.
+        prints: Text that the CLI itself must add to its output.
+        progress_lines: The expected number of progress lines.
+        request_outcome: How the history must record the end of the request.
+        standby: How n2's first report differs from an idle one.
+        steps: What happens while the CLI waits.
+        is_throttled: Whether EC2 throttles dry runs.
+    """
+
+    command: str
+    status: Exit
+    prints: str = ""
+    progress_lines: int = 0
+    request_outcome: str | None = None
+    standby: Mapping[str, Any] = field(default_factory=dict)
+    steps: Sequence[Step] = ()
+    is_throttled: bool = False
+
+
+TAKEOVER: list[Step] = [
+    (2, {"request": progress("seen")}),
+    (2, {"request": progress("seen")}),
+    (2, {"request": progress("moving")}),
+    (1, {}),
+    (2, {"request": progress("moving"), "state": "starting", "awaiting": ("eip",)}),
+    (2, {"request": progress("done"), "state": "started"}),
+]
+SCENARIOS = {
+    "completed": Scenario(SWITCHOVER, Exit.OK, "", 5, "completed", steps=TAKEOVER),
+    "failed": Scenario(
+        SWITCHOVER, Exit.PROBLEMS, "", 1, "failed", steps=[(2, {"request": progress("failed")})]
+    ),
+    "canceled": Scenario(SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"verb": "cancel"}]),
+    "replaced": Scenario(
+        SWITCHOVER, Exit.PROBLEMS, "", 1, "replaced", steps=[{"verb": "failover", "target": "n2"}]
+    ),
+    "still pending": Scenario(f"{SWITCHOVER} --timeout 4", Exit.TIMEOUT, REQUEST_ID, 2),
+    "needs force": Scenario(SWITCHOVER, Exit.REFUSED, "`--force`", standby=BANNED),
+    "throttled": Scenario(SWITCHOVER, Exit.REFUSED, "or use `--force`", is_throttled=True),
+    "forced": Scenario(f"{SWITCHOVER} --force --dry-run", Exit.OK, "Forced", standby=BANNED),
+    "already active": Scenario("switchover web --to n1 --yes", Exit.REFUSED),
+    "unknown cluster": Scenario("status www", Exit.REFUSED, "no cluster 'www'; there is: web"),
+    "status": Scenario("status web", Exit.PROBLEMS, "Type: ", standby=BANNED),
+    "doctor": Scenario("doctor web", Exit.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
+    "list": Scenario("list", Exit.OK),
+    "history": Scenario("history web", Exit.OK, "R050"),
+    "plan": Scenario("plan web", Exit.OK),
+    "plan without a standby": Scenario("plan web", Exit.PROBLEMS, standby=BANNED),
+    "break-glass": Scenario("break-glass web n2", Exit.OK, "allow the service on n1 again"),
+}
+
+
+def run_scenario(
+    scenario: Scenario, noise: Noise | None, capsys: pytest.CaptureFixture[str]
+) -> list[Any]:
+    """Run the CLI, check the scenario's expectations, and return its requests and responses."""
+    with pytest.MonkeyPatch.context() as patch, noise.install() if noise else nullcontext():
+        stack = FakeStack(scenario.steps, noise)
+        stack.report(1, {"state": "started"})
+        stack.sleep(2)
+        stack.report(1, {"state": "started"})
+        stack.report(2, scenario.standby)
+        stack.ec2.is_throttled = scenario.is_throttled
+        clock = SimpleNamespace(monotonic=lambda: stack.now_ms / 1000, sleep=stack.sleep)
+        patch.setattr(commands, "time", clock)
+        patch.setattr("uuid.uuid4", lambda: SimpleNamespace(hex="0"))
+        patch.setattr(ControlPlane, "_invoke", stack.invoke)
+        patch.setattr(ControlPlane, "where", "eip-arbiter")
+        patch.setattr("sys.argv", ["eip-arbiter", *scenario.command.split()])
+        with pytest.raises(SystemExit) as ended:
+            main()
+    output = "".join(capsys.readouterr())
+    assert ended.value.code == scenario.status, output
+    assert scenario.prints in output
+    assert len(re.findall(r"(?m)^ +\d+ s  ", output)) == scenario.progress_lines, output
+    facts = [entry.facts.to_json() for entry in stack.store.history.values()]
+    outcomes = (f["request_outcome"] for f in facts if f.get("ended_request_id") == REQUEST_ID)
+    assert next(outcomes, None) == scenario.request_outcome
+    return stack.exchanges
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_cli_requests_responses_and_exit_status_are_unchanged_by_noise(
+    name: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("EIP_ARBITER_CONFIG", str(tmp_path / "missing"))
+    expected = run_scenario(SCENARIOS[name], None, capsys)
+    for variant, wording in VARIANTS.items():
+        noise = Noise(wording)
+        assert run_scenario(SCENARIOS[name], noise, capsys) == expected, variant
+        assert {"sentence", "HistoryEntry", "ResourceState"} <= noise.replaced.keys()

@@ -1,0 +1,216 @@
+"""Decisions, votes, problems, remediations and alerts do not depend on the text of any message.
+
+Each test compares the structured results of a normal run with those of a run with noise. It also
+checks that the results vary between situations and that the noise reached the relevant records.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import cache
+from typing import Any
+
+import pytest
+from eip_arbiter.api.queries import format_summary
+from eip_arbiter.aws.fleet_store import read_findings, write_findings
+from eip_arbiter.decision import decide
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Update
+from eip_arbiter.decision.quorum_device import decide_vote
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ReasonCode, RequestProgress
+from eip_contract.vote import LENT, RECALLED, Vote
+from simulation.faults import Fault
+from simulation.setup import make_setup
+from simulation.stage import scene
+from simulation.world import run
+from support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
+from support.noise import VARIANTS, Noise, rebuild, strip_text
+from unit.decision import test_votes as votes_examples
+from unit.health import test_problems as problem_examples
+from unit.health.test_problems import JUDGE, LOST_N1, n1, n2
+from unit.rules.reading import corpus
+
+CODES = (None, *ReasonCode)
+WORDINGS = {**VARIANTS, "empty": ""}
+SIMULATIONS = (
+    scene(
+        1,
+        100.0,
+        Fault("switchover", 40.0, 0.0, 0, 0, 0.1),
+        Fault("switchover", 60.0, 0.0, 0, 1, 0.1),
+    ),
+    scene(
+        1, 180.0, Fault("ban", 40.0, 90.0, 0, 1, 0.5), Fault("holder_dies", 50.0, 80.0, 0, 0, 0.5)
+    ),
+    make_setup(2),
+    make_setup(3),
+)
+
+
+@pytest.fixture(params=WORDINGS)
+def noise(request: pytest.FixtureRequest) -> Noise:
+    return Noise(WORDINGS[request.param])
+
+
+@cache
+def get_baseline(compute: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    return compute()
+
+
+def assert_unchanged(compute: Callable[[], dict[str, Any]], noise: Noise, *records: str) -> None:
+    """Assert that noise changes no result, and that it replaced text in these record types."""
+    expected = get_baseline(compute)
+    with noise.install():
+        found = compute()
+    assert [name for name in expected if found[name] != expected[name]] == []
+    assert set(records) <= noise.replaced.keys()
+
+
+def compute_decisions() -> dict[str, Any]:
+    """Apply the rules to each example, also with the cluster paused."""
+    return {
+        f"{name}, paused {is_paused}": strip_text(
+            decide(
+                rebuild(
+                    replace(each.snapshot, paused_until_ms=NOW + 60_000)
+                    if is_paused
+                    else each.snapshot
+                ),
+                each.resource,
+                each.policy,
+                NOW,
+            )
+        )
+        for name, each in corpus().items()
+        for is_paused in (False, True)
+    }
+
+
+def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
+    kinds = {kind for kind, _ in get_baseline(compute_decisions).values()}
+    assert kinds == {"Keep", "Note", "Grant", "Resume"}
+    assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "ResourceState", "LastReport")
+
+
+def compute_request_ends() -> dict[str, Any]:
+    """End a request during a pause, after its grant. Only a failure is followed by a way back."""
+    request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000, previous_holder=N1)
+    granted = address(holder=N2, changed_at_ms=NOW - 5_000, request=request)
+    targets = {
+        "completed": n2(state="started", request=RequestProgress("ops-1", "done")),
+        "failed": n2(request=RequestProgress("ops-1", "failed", "a ban")),
+    }
+    results = {}
+    for name, target in targets.items():
+        state = replace(snapshot(n1(state="stopped"), target, at=granted), paused_until_ms=NOW + 1)
+        decision = decide(state, "eip", POLICY, NOW)
+        assert isinstance(decision, Update)
+        results[name] = decision.request and decision.request.target, strip_text(decision)
+    return results
+
+
+def test_way_back_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
+    ways_back = {name: node for name, (node, _) in get_baseline(compute_request_ends).items()}
+    assert ways_back == {"completed": None, "failed": N1}
+    assert_unchanged(compute_request_ends, noise, "RequestEnd", "OrderProgress")
+
+
+def build_partition(**reason: Any) -> ClusterState:
+    """Return a partition whose active node has the quorum vote but cannot run the service."""
+    active = standing_by(1, could_run=False, ballot=votes_examples.ALONE, **reason)
+    votes = {N1: Vote(LENT, 12, 0, NOW - 60_000)}
+    return replace(snapshot(active, votes_examples.asking()), votes=votes)
+
+
+def compute_votes() -> dict[str, Any]:
+    states = {name: case[0] for name, case in votes_examples.CASES.items()}
+    states |= {str(code): build_partition(reason_code=code) for code in CODES}
+    results = {name: decide_vote(rebuild(state), POLICY, NOW) for name, state in states.items()}
+    return {
+        name: result and (dict(result.votes), result.read_set, result.message is None)
+        for name, result in results.items()
+    }
+
+
+def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
+    baseline = get_baseline(compute_votes)
+    recalled = [code for code in CODES if baseline[str(code)][0][N1].state == RECALLED]
+    assert recalled == [ReasonCode.RESOURCE_FAILED]
+    assert_unchanged(compute_votes, noise, "ResourceState", "Count")
+
+
+def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
+    for name, (cluster, *_) in (problem_examples.DOWN | problem_examples.SERVED).items():
+        seen = CheckResult(
+            {each.context.address.resource: each.findings for each in cluster.addresses}
+        )
+        assert cluster.state is not None
+        yield name, cluster.state, seen
+
+
+def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
+    """Yield each reason code in each situation in which a reason matters."""
+    for code, could_run in itertools.product(CODES, (False, None)):
+        reason: dict[str, Any] = {"could_run": could_run, "reason_code": code}
+        situations = {
+            "the only standby": (n1(ago_ms=35_000), n2(**LOST_N1, **reason)),
+            "one of two standbys": (n1(), n2(), n2(3, **reason)),
+            "the serving node": (n1(**reason), n2()),
+            "the stopped active node": (n1(state="stopped", **reason), n2(**reason)),
+        }
+        for name, nodes in situations.items():
+            state = snapshot(*nodes, at=address(changed_at_ms=NOW - 600_000))
+            yield f"{name}: {code}, could_run={could_run}", state, CheckResult()
+
+
+def compute_problems() -> dict[str, Any]:
+    results = {}
+    for name, state, seen in (*list_example_clusters(), *list_reason_clusters()):
+        cluster = JUDGE.check_cluster(rebuild(state), seen)
+        commands = tuple(problem.command for problem in cluster.problems)
+        results[name] = commands, strip_text(cluster.problems), strip_text(format_summary(cluster))
+    return results
+
+
+def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
+    commands = {each for found, *_ in get_baseline(compute_problems).values() for each in found}
+    assert {"eip-arbiter failover web --to n2 --force", "eip-arbiter doctor web"} <= commands
+    assert_unchanged(compute_problems, noise, "ResourceState", "LastReport", "Problem")
+
+
+def compute_alerts() -> dict[str, Any]:
+    """Open the alerts of each example cluster, store them, and switch to each other example."""
+    clusters = {
+        name: JUDGE.check_cluster(rebuild(state), seen)
+        for name, state, seen in list_example_clusters()
+    }
+    results = {}
+    for first, before in clusters.items():
+        alerts, opened = update_alerts(before, CheckResult(), NOW + 200_000)
+        stored = read_findings(write_findings(CheckResult(alerts=alerts)), {})
+        for second, after in clusters.items():
+            alerts, events = update_alerts(after, stored, NOW + 260_000)
+            kinds = tuple(event.detail_type for event in events)
+            results[f"{first} -> {second}"] = kinds, strip_text((opened, events, alerts))
+    return results
+
+
+def test_alert_transitions_are_unchanged_by_noise(noise: Noise) -> None:
+    transitions = {kinds for kinds, _ in get_baseline(compute_alerts).values()}
+    assert {(), ("Problem Began",), ("Problem Ended",)} <= transitions
+    assert_unchanged(compute_alerts, noise, "Problem")
+
+
+def compute_timelines() -> dict[str, Any]:
+    results = enumerate(map(run, SIMULATIONS))
+    return {f"run {number}": (each.digest, each.violations) for number, each in results}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("variant", ["random", "completed request"])
+def test_simulated_timelines_are_unchanged_by_noise(variant: str) -> None:
+    records = "ResourceState", "OrderProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
+    assert_unchanged(compute_timelines, Noise(VARIANTS[variant]), *records)

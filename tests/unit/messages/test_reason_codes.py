@@ -1,0 +1,74 @@
+"""The reason code alone selects the quorum vote, the problem and the remediation."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from eip_arbiter.decision.quorum_device import decide_vote
+from eip_contract.report import ReasonCode
+from eip_contract.vote import LENT, RECALLED
+from support.builders import N1, N3, NOW, POLICY
+from unit.health.test_problems import LOST_N1, causes, n1, n2, of
+from unit.messages.test_control_plane_noise import CODES, build_partition
+
+FORCE = "eip-arbiter failover web --to n2 --force"
+
+
+@pytest.mark.parametrize(
+    ("code", "message", "expected"),
+    [
+        (ReasonCode.RESOURCE_FAILED, "db has failed (fail count 1)", RECALLED),
+        (ReasonCode.RESOURCE_FAILED, "db reached its migration threshold", RECALLED),
+        (ReasonCode.RESOURCE_DISABLED, "target-role of mail-jobs is Stopped", LENT),
+        (ReasonCode.RESOURCE_DISABLED, "target-role of failed-jobs is Stopped", LENT),
+        (ReasonCode.UNKNOWN, "db has failed (fail count 1)", LENT),
+        (None, "db has failed (fail count 1)", LENT),
+    ],
+)
+def test_active_nodes_vote_is_recalled_only_if_the_code_is_a_failure(
+    code: ReasonCode | None, message: str, expected: str
+) -> None:
+    result = decide_vote(build_partition(reason_code=code, reason=message), POLICY, NOW)
+    assert result is not None
+    assert result.votes[N1].state == expected
+
+
+def get_remediation(**reason: Any) -> str:
+    """Return the command of the alert for a dead active node and a standby that cannot run."""
+    cluster = of(n1(ago_ms=35_000), n2(**LOST_N1, could_run=False, **reason))
+    return cluster.problems[0].command
+
+
+@pytest.mark.parametrize("name", ["avoid-slow-host", "avoid-failed-host"])
+def test_alert_recommends_doctor_for_a_configured_constraint_of_any_name(name: str) -> None:
+    message = f"constraint {name} keeps eip off"
+    command = get_remediation(reason_code=ReasonCode.BANNED_BY_CONSTRAINT, reason=message)
+    assert command == "eip-arbiter doctor web"
+
+
+def test_alert_recommends_force_only_for_bans_by_command_standby_mode_and_failures() -> None:
+    assert {code for code in CODES if get_remediation(reason_code=code) == FORCE} == {
+        ReasonCode.BANNED_BY_COMMAND,
+        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
+        ReasonCode.NODE_STANDBY,
+        ReasonCode.RESOURCE_FAILED,
+        ReasonCode.START_RETRYING,
+    }
+
+
+def test_second_standby_is_a_problem_if_it_has_failed_or_its_reason_is_unknown() -> None:
+    def is_problem(code: ReasonCode | None) -> bool:
+        return causes(of(n1(), n2(), n2(3, could_run=False, reason_code=code))) == [f"{N3}/node"]
+
+    assert set(filter(is_problem, CODES)) == {
+        None,
+        ReasonCode.UNKNOWN,
+        ReasonCode.RESOURCE_FAILED,
+        ReasonCode.START_RETRYING,
+    }
+
+
+def test_running_service_is_not_reported_as_down_for_an_unknown_reason() -> None:
+    cluster = of(n1(could_run=False, reason_code=ReasonCode.UNKNOWN), n2())
+    assert cluster.severity == "at risk"

@@ -1,0 +1,77 @@
+"""`python -m unit.rules.page`: writes `docs/rules.md` from the rule table and the corpus.
+
+Run from `tests/`. A test says when the page is out of date.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).parents[3]
+sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "layers/core/src")]
+
+from eip_arbiter.decision.rules import RULES  # noqa: E402 - the path comes first
+from unit.rules.reading import Scenario, corpus  # noqa: E402
+
+PAGE = ROOT / "docs" / "rules.md"
+HEAD = """# Rules
+
+*For people who want to know what the arbiter decides in a certain situation, or who read a rule's
+id in the history. `make docs` generates this page from the code and from the tests' scenarios.*
+
+The first rule that applies decides. [Design](design.md#rules) has all of them in one table. Each
+example below is a test: first the situation, then the arbiter's own sentence. What an example does
+not mention is healthy, and every node has just reported.
+"""
+
+
+def main() -> None:
+    """Writes the page."""
+    PAGE.write_text(page(), encoding="utf-8")
+
+
+def page() -> str:
+    """The whole page."""
+    lines = [HEAD]
+    for rule in RULES:
+        lines.extend(_rule(rule_id(rule.__name__), (rule.__doc__ or "").strip()))
+    return "\n".join(lines)
+
+
+def rule_id(function_name: str) -> str:
+    """`r070_silent` is `R070`."""
+    return function_name.partition("_")[0].upper()
+
+
+def _rule(rule: str, when: str) -> Iterator[str]:
+    all_of_them = corpus().values()
+    firing = [scenario for scenario in all_of_them if scenario.expected.rule == rule]
+    near = [scenario for scenario in all_of_them if scenario.narrowly_not == rule]
+    kinds = sorted({scenario.expected.kind for scenario in firing})
+    yield f"## {rule}\n\nWhen: {when}  \nThen: {' or '.join(kinds)}.\n"
+    yield from map(_fires, firing)
+    yield "\nAlmost, but not this rule:\n"
+    yield from map(_narrowly_not, near)
+    yield ""
+
+
+def _fires(scenario: Scenario) -> str:
+    return f"- **{scenario.name}**: {scenario.says}  \n  {_quoted(scenario)}"
+
+
+def _narrowly_not(scenario: Scenario) -> str:
+    fact = scenario.but[0]
+    return (
+        f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: {scenario.says}  \n"
+        f"  {scenario.expected.rule}: {_quoted(scenario)}"
+    )
+
+
+def _quoted(scenario: Scenario) -> str:
+    return f"*{scenario.expected.sentence}*"
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,111 @@
+"""The corpus finds bugs that are planted in the questions that rules ask."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+from typing import Any
+
+import pytest
+from eip_arbiter.decision import context as case_module
+from eip_arbiter.decision import liveness, models, rules
+from eip_arbiter.decision import rules as orders
+from eip_arbiter.decision.context import RuleContext
+from unit.rules.reading import corpus, found
+
+
+def failing() -> list[str]:
+    return [name for name, each in corpus().items() if found(each) != each.expected]
+
+
+def cached(function: Callable[[RuleContext], Any], name: str) -> Any:
+    replacement = cached_property(function)
+    replacement.__set_name__(RuleContext, name)
+    return replacement
+
+
+BUGS: dict[str, tuple[object, str, Any]] = {
+    "any old claim counts": (RuleContext, "is_fresh", lambda _, node: node.report is not None),
+    "a claim is fresh for longer": (liveness, "FRESH_SLACK_MS", models.FRESH_SLACK_MS + 1),
+    "a promise may be broken for longer": (
+        case_module,
+        "REPORT_SLACK_MS",
+        models.REPORT_SLACK_MS + 1,
+    ),
+    "silence lasts until now, whenever the claim was said": (
+        RuleContext,
+        "holder_silence_ms",
+        lambda case, _: case.now_ms - case.silence_since_ms,
+    ),
+    "claims may be late by a little more": (
+        liveness,
+        "MAX_REPORT_DELAY_MS",
+        models.MAX_REPORT_DELAY_MS + 1,
+    ),
+    "an unhealthy node claims": (
+        liveness,
+        "has_claimed",
+        lambda node, resource: liveness.get_resource_state(node, resource) == "starting",
+    ),
+    "half a second to answer": (RuleContext, "allowed_silence_ms", lambda _, __: 500),
+    "a calm holder must answer like one in an alarm": (
+        RuleContext,
+        "allowed_silence_ms",
+        lambda case, _: case.policy.challenge_timeout_ms,
+    ),
+    "any alarm opens the challenge": (
+        RuleContext,
+        "_opening",
+        lambda _, node: node.challenge_since_ms,
+    ),
+    "joining is giving up": (liveness, "RUNNING_PACEMAKER", ("online", "standby")),
+    "a release is not believed": (
+        RuleContext,
+        "holder_release_reason",
+        cached(lambda _: None, "holder_release_reason"),
+    ),
+    "the quorum of two nodes counts": (
+        case_module,
+        "EXCLUSIVE_QUORUM_MODES",
+        ("two_node", "majority"),
+    ),
+    "a move that is never made binds the address": (rules, "_goes_on", lambda case: case.is_moving),
+    "a node without the private address is granted": (
+        RuleContext,
+        "ineligible_reason",
+        lambda _, n: n.nofailover,
+    ),
+    "what cannot be read is given up": (
+        liveness,
+        "release_reason",
+        lambda node, resource: None if liveness.has_claimed(node, resource) else "gave up",
+    ),
+    "any report is an answer": (
+        liveness,
+        "resource_reported_at_ms",
+        lambda node, _: node.report.received_at_ms if node.report else 0,
+    ),
+    "a start without a readable view is no claim": (liveness, "UNREAD_START_MS", -1),
+    "an order waits for a target that cannot take over": (
+        orders,
+        "target_refusal_reason",
+        lambda *_, **__: None,
+    ),
+    "an order ends with its grant": (
+        orders,
+        "is_group_served_by",
+        lambda case, node: case.holder is node,
+    ),
+    "a grant need not wait for the end of a move": (
+        RuleContext,
+        "is_moving",
+        property(lambda _: False),
+    ),
+}
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_planted_bug_fails_some_scenario(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert not failing()
+    monkeypatch.setattr(*BUGS[bug])
+    assert failing()
