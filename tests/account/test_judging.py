@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import timing_rule
 from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
 from eip_agent.settings import Settings, load_settings
 from eip_arbiter.arbitration.mover import TOLD_MS
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS
 from eip_arbiter.decision.models import Policy
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
+from support import timing_rule
 
 from acceptance import advice, judge, product, rows
 from acceptance.judge import Outage, outage

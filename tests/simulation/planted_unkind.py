@@ -36,7 +36,7 @@ from simulation.planted_rules import replaced, with_policy
 @mutant
 def no_reading_is_a_release() -> list[Patch]:
     """A holder whose Pacemaker could not be asked has given up."""
-    original = case_module.RuleContext.__dict__["holder_gave_up"].func
+    original = case_module.RuleContext.__dict__["holder_release_reason"].func
 
     def gave_up(self: RuleContext) -> str | None:
         report = self.holder.report if self.holder else None

@@ -84,9 +84,9 @@ def cluster(
 ) -> ClusterRecord:
     """A cluster by its name; `at` are changes of its address, all others of the cluster."""
     number = sum(name.encode()) % 250
-    where = {"changed_at_ms": NOW - 3 * DAY_MS, "public_ip": f"203.0.113.{number}", **(at or {})}
+    where = {"changed_at_ms": NOW - 3 * DAY_MS, "ip": f"203.0.113.{number}", **(at or {})}
     made = snapshot(
-        *(_showing(n, where["public_ip"]) for n in nodes or (runs(), waits())), at=address(**where)
+        *(_showing(n, where["ip"]) for n in nodes or (runs(), waits())), at=address(**where)
     )
     return ClusterRecord(name, replace(made, cluster_id=name, **changes))
 
@@ -193,6 +193,6 @@ def moved() -> Clusters:
         "term": 8,
         "rule": "R070",
         "changed_at_ms": at_ms + 31,
-        "public_ip": "203.0.113.10",
+        "ip": "203.0.113.10",
     }
     return fleet(cluster("web", *nodes, at=at), lines={"web": lines})

@@ -280,8 +280,8 @@ def report(**changes: Any) -> NodeReport:
         ({"pacemaker": PacemakerStatus("online", "n1", True, "two_node", ("n1",))}, "membership"),
         ({"public_ips": ("203.0.113.7",)}, "health"),
         ({"failing": ("x",)}, "health"),
-        ({"order": RequestProgress("o1", "seen")}, "operator"),
-        ({"order": RequestProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
+        ({"request": RequestProgress("o1", "seen")}, "operator"),
+        ({"request": RequestProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
     ],
 )
 def test_a_report_says_the_weightiest_reason(changes: dict[str, Any], expected: str) -> None:

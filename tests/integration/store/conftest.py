@@ -2,25 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 from integration.store.both_stores import NOW, Subject, in_dynamodb, in_memory, read, report, unheld
 from simulation.product import (
     ClusterState,
 )
 from support import builders
-
-from lab.embedded.cloud import EmbeddedAws
-
-ROOT = Path(__file__).parents[3]
-
-
-@pytest.fixture(scope="module")
-def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
-    with EmbeddedAws(ROOT / "template.yaml", work_dir=tmp_path_factory.mktemp("aws")) as running:
-        yield running
 
 
 @pytest.fixture(params=["memory", "DynamoDB"])

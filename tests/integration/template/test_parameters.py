@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import timing_rule
 from eip_arbiter.config import read_settings
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
+from support import timing_rule
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.intrinsics import TemplateError

@@ -255,7 +255,7 @@ def test_a_node_that_died_as_it_ran_the_service_does_not_count_as_a_second_copy(
 
 def test_a_table_that_does_not_answer_is_said_and_can_be_asked_again() -> None:
     class Silent(Clusters):
-        def clusters(self) -> frozenset[str]:
+        def list_cluster_ids(self) -> frozenset[str]:
             raise StoreError("DynamoDB did not answer")
 
     shown = page(Silent({}))

@@ -118,7 +118,7 @@ DOWN = {
     "it was moved by hand in a pause": (
         of(n1(public_ips=()), n2(), **PAUSED), "resume web", "Somebody moved 203.0.113.10 away",
     ),
-    "a route leads elsewhere": (of(ec2={"elsewhere": "on eni-9"}), DOCTOR, "EC2 had it on eni-9"),
+    "a route leads elsewhere": (of(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 had it on eni-9"),
     "EC2 does not move it": (
         of(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
     ),
@@ -188,7 +188,7 @@ SERVED = {
     "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "at risk", "no", "“/a full”"),
     "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "at risk", "no", "failed to run"),
     "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "at risk", "no", "cli-ban-eip"),
-    "a standby that EC2 refuses": (of(ec2={"refusals": {N2: "No"}}), NODE_2, "at risk", "no", "No"),
+    "a standby that EC2 refuses": (of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "at risk", "no", "No"),
     "a standby without the private address": (
         of(at={"private_ip_index": 1}), NODE_2, "at risk", "no", "has no private address number 1",
     ),
@@ -228,7 +228,7 @@ SERVED = {
     ),
     "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "at risk", "unknown", "yet"),
     "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "at risk", "no", "both"),
-    "a lost tag": (of(ec2={"untagged": True}), "eip/failover", "at risk", "no", "has lost its tag"),
+    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "at risk", "no", "has lost its tag"),
     "a move that the node sees and EC2 does not confirm": (
         of(at={"phase": Phase.MOVING}), "eip/failover", "at risk", "no", "has not confirmed",
     ),
@@ -285,7 +285,7 @@ def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str
         of(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
         of(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), nofailover=True)),
         of(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
-        of(n1(public_ips=()), n2(), at={"denials": 1}),
+        of(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
     ],
     ids=["calm", "just fresh", "resumed", "kept out", "passed over", "just moved", "a liar"],
 )

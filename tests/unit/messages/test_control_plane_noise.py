@@ -28,7 +28,7 @@ from simulation.stage import scene
 from simulation.world import run
 from support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from support.noise import VARIANTS, Noise, rebuild, strip_text
-from unit.decision import test_votes as votes_examples
+from unit.decision import test_quorum_device as votes_examples
 from unit.health import test_problems as problem_examples
 from unit.health.test_problems import JUDGE, LOST_N1, n1, n2
 from unit.rules.reading import corpus

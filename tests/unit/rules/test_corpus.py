@@ -25,7 +25,7 @@ def test_the_rules_decide_as_the_scenario_says(scenario: Scenario) -> None:
 @pytest.mark.parametrize("could_run", [True, False])
 def test_no_rule_rests_on_what_pacemakers_scheduler_would_do(could_run: bool) -> None:
     """A claim says that Pacemaker runs it: a simulation must neither refuse nor bring a move."""
-    said = {"could_run": could_run, "next_node": "n9" if could_run else "", "why_not": "so"}
+    said = {"could_run": could_run, "next_node": "n9" if could_run else "", "reason": "so"}
     for scenario in corpus().values():
         nodes = {
             instance: replace(node, report=node.report and saying(node.report, said))

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Any, Callable
 
+from eip_contract.state import AddressStatus
+
 from eip_agent import __version__
 from eip_agent.answer.errors import RequestError, build_error_response
 from eip_agent.answer.server import Alive
@@ -276,7 +278,7 @@ class Operations:
             },
             "status_age_seconds": _lasts(s, s.status_at),
             "addresses": {
-                name: dataclasses.asdict(address)
+                name: _format_address(address)
                 for name, address in (status.addresses if status else {}).items()
             },
             "node_names": dict(status.node_names) if status else {},
@@ -307,3 +309,22 @@ def _seconds(timeout_ms: Any) -> float:
     if isinstance(timeout_ms, (int, float)) and timeout_ms > 0:
         return min(timeout_ms / 1000, _LONGEST_START_SECONDS)
     return _DEFAULT_START_SECONDS
+
+
+def _format_address(address: AddressStatus) -> dict[str, Any]:
+    """Return an address for `status --json`, with keys that do not depend on Python names."""
+    return {
+        "resource": address.resource,
+        "public_ip": address.ip,
+        "holder": address.holder,
+        "term": address.term,
+        "phase": address.phase,
+        "order_id": address.request_id,
+        "order_target": address.request_target,
+        "order_until_ms": address.request_until_ms,
+        "order_force": address.request_force,
+        "private_ip_index": address.private_ip_index,
+        "allocation_id": address.allocation_id,
+        "answers": dict(address.replies),
+        "target_stopped": address.target_stopped,
+    }

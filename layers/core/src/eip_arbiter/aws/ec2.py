@@ -432,10 +432,7 @@ def build_ec2(
     if not settings.moves_routes:
         return Ec2(ec2, stack=settings.stack_name)
     # Few stacks need them, and what a function imports delays its start.
-    from eip_arbiter.aws.routes import (
-        RouteProvider,  # noqa: PLC0415
-        build_client_factory,  # noqa: PLC0415
-    )
+    from eip_arbiter.aws.routes import RouteProvider, build_client_factory  # noqa: PLC0415
 
     make = for_routes or build_client_factory(settings.routes_role)
     routes = RouteProvider(make(config), make(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name)
