@@ -91,7 +91,7 @@ def compute_decisions() -> dict[str, Any]:
 
 def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
     kinds = {kind for kind, _ in get_baseline(compute_decisions).values()}
-    assert kinds == {"Keep", "Note", "Grant", "Resume"}
+    assert kinds == {"Keep", "Update", "Grant", "Resume"}
     assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "ResourceState", "LastReport")
 
 
@@ -115,7 +115,7 @@ def compute_request_ends() -> dict[str, Any]:
 def test_way_back_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
     ways_back = {name: node for name, (node, _) in get_baseline(compute_request_ends).items()}
     assert ways_back == {"completed": None, "failed": N1}
-    assert_unchanged(compute_request_ends, noise, "RequestEnd", "OrderProgress")
+    assert_unchanged(compute_request_ends, noise, "RequestEnd", "RequestProgress")
 
 
 def build_partition(**reason: Any) -> ClusterState:
@@ -139,7 +139,7 @@ def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
     baseline = get_baseline(compute_votes)
     recalled = [code for code in CODES if baseline[str(code)][0][N1].state == RECALLED]
     assert recalled == [ReasonCode.RESOURCE_FAILED]
-    assert_unchanged(compute_votes, noise, "ResourceState", "Count")
+    assert_unchanged(compute_votes, noise, "ResourceState", "VoteDecision")
 
 
 def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
@@ -212,5 +212,5 @@ def compute_timelines() -> dict[str, Any]:
 @pytest.mark.long
 @pytest.mark.parametrize("variant", ["random", "completed request"])
 def test_simulated_timelines_are_unchanged_by_noise(variant: str) -> None:
-    records = "ResourceState", "OrderProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
+    records = "ResourceState", "RequestProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
     assert_unchanged(compute_timelines, Noise(VARIANTS[variant]), *records)
