@@ -103,7 +103,7 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     facts = HistoryFacts(node=node.name, by=fields.by)
     line = history.build_entry(snapshot, None, now, "forget", sentence + author, facts=facts)
     after = require_committed(arbiter.store.forget(snapshot, (node.instance_id,), line))
-    after = arbiter.outbox.flush(after, after.outbox)
+    after = arbiter.flush_outbox(after)
     arbiter.discovery.save_membership(
         after, membership.remove_terminated(after, (node.instance_id,))
     )
@@ -151,7 +151,7 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     )
     kept = PauseSaid(said, replaced)
     after = require_committed(arbiter.store.pause(snapshot, until_ms, line, kept))
-    arbiter.outbox.flush(after, after.outbox)
+    arbiter.flush_outbox(after)
     return {
         "outcome": "paused",
         "until_ms": until_ms,
@@ -249,7 +249,7 @@ def break_glass(arbiter: Arbiter, region: str, payload: Mapping[str, Any]) -> di
     is_noted = True
     try:
         after = require_committed(arbiter.store.commit(snapshot, address, (), line))
-        arbiter.outbox.flush(after, after.outbox)
+        arbiter.flush_outbox(after)
     except StoreError:
         is_noted = False  # whoever needs them now is not to wait for the history
     return {
@@ -299,12 +299,12 @@ def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict
     _refuse_while_needed(snapshot, gone, now)
     if is_dry:
         return {"outcome": "ok", "known": True, "sentence": f"{cluster} can leave"}
-    snapshot = arbiter.outbox.flush(snapshot, snapshot.outbox)
+    snapshot = arbiter.flush_outbox(snapshot)
     if not table.clear(snapshot):
         raise ConflictError("the state changed meanwhile and nothing was done; ask again")
     sentence = f"{cluster} has left the arbiter"
     facts = HistoryFacts(by=fields.by)
-    arbiter.outbox.write_history(
+    arbiter.write_history(
         [history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)]
     )
     return {"outcome": "forgotten", "known": True, "sentence": sentence}

@@ -116,7 +116,7 @@ class Inspection:
             f"{key} is silenced {f'until {format_time(until_ms)}' if until_ms else 'no longer'}"
         )
         facts = HistoryFacts(by=fields.by)
-        self.arbiter.outbox.write_history(
+        self.arbiter.write_history(
             [history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)]
         )
         return {"outcome": "ok", "until_ms": until_ms or None, "sentence": sentence}

@@ -1,15 +1,18 @@
-"""The thin shell around the decision: record, decide, commit, move, settle.
+"""The control loop: record, decide, commit, move, confirm, repair.
 
-Whoever calls this has a snapshot that it just wrote to or read. Each address is decided once per
-call; a lost race ends it there, since the winner decides on the newer state. Nothing is caught here
-but a failed move, which stays `moving` in the state until a later report resumes it, and a table
-that does not take the history's lines, which wait in the state until it does.
+The caller passes a cluster state that it has just read or written. Each address is decided once per
+call. A write conflict ends the work on that address, because the winner decides on the newer state.
+
+A failed move is not raised: it stays in the phase `moving` until a later report resumes it. A failed
+history write is not raised either: the entry stays in the state's outbox until a write succeeds.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from eip_contract.report import NodeReport, ReportRejected
 
@@ -25,7 +28,6 @@ from eip_arbiter.decision.models import (
     Address,
     Change,
     ClusterState,
-    Decision,
     FailoverRequest,
     Grant,
     HistoryEntry,
@@ -57,6 +59,9 @@ MAX_REORDER_DISTANCE = 60
 """So many reports may overtake one that goes by the other way: an urgent one goes by both, and at
 the cadence of a claim this is what 15 s bring."""
 
+COMMITS_TRIED = 2
+"""Attempts at a conditional write that can conflict with a decision about another address."""
+
 _STEPS = {Grant: "grant", Update: "note", Resume: "resume"}
 """The log field `step` of each kind of change."""
 
@@ -83,10 +88,15 @@ class Arbiter:
         """The same for one invocation, which Lambda ends after so long."""
         return replace(self, ends_at_ms=self.clock() + remaining_ms)
 
-    @property
+    @cached_property
     def discovery(self) -> Discovery:
-        """What makes the state agree with EC2's tags."""
+        """The part that keeps the state in sync with EC2's tags.
+
+        This is not a field, so `dataclasses.replace` never copies one with an old store or clock.
+        """
         return Discovery(self.store, self.inventory, self.telemetry, self.clock)
+
+    # Record: store what a node, EC2 or an operator reported.
 
     def on_report(self, report: NodeReport, said_at_ms: int) -> ClusterState:
         """Takes in a node's report, which AWS took at that time, and does what follows.
@@ -101,7 +111,9 @@ class Arbiter:
         self._refuse_ahead(report)
         outcome = self._record(report, said_at_ms)
         if isinstance(outcome, Unregistered):
-            self._register(report)
+            # While EC2 must not be asked again, this rejects the report as it did the last time.
+            self.describe_backoff.begin(report, self.clock())
+            self._look_up(report)
             outcome = self._record(report, said_at_ms)
         if isinstance(outcome, StaleReport):
             raise _not_newer(report, outcome)
@@ -119,6 +131,45 @@ class Arbiter:
         ):
             self._refresh(report, node)
         return snapshot
+
+    def on_instance_state(self, instance_id: str, state: str, said_at_ms: int) -> None:
+        """Takes in EC2's word about an instance; most instances belong to no cluster."""
+        snapshot = self.store.record_instance_state(instance_id, state, said_at_ms)
+        if snapshot is not None:
+            self.reconcile(snapshot)
+
+    def write_request(
+        self,
+        case: RuleContext,
+        order: FailoverRequest | None,
+        action: str,
+        text: str,
+        facts: HistoryFacts,
+    ) -> Committed | Conflict:
+        """Set or end the failover request of an address's group, with its history entry."""
+        snapshot, address = case.state, with_request(case.request_address, order)
+        line = history.build_entry(snapshot, address, case.now_ms, action, text, facts=facts)
+        return self.store.commit(snapshot, address, (), line)
+
+    def _refuse_ahead(self, report: NodeReport) -> None:
+        """A counter far ahead would mute its node for ever: the next agent's is below it.
+
+        Raises:
+            ReportRejected: reason `incarnation_ahead`.
+        """
+        ahead_s = report.incarnation - self.clock() // 1000
+        if ahead_s > MAX_INCARNATION_AHEAD_SECONDS:
+            raise ReportRejected(
+                "incarnation_ahead",
+                f"the incarnation of {report.node_name}, {report.incarnation}, is {ahead_s} s "
+                f"ahead of the arbiter's clock; {MAX_INCARNATION_AHEAD_SECONDS} s are allowed",
+            )
+
+    def _record(
+        self, report: NodeReport, said_at_ms: int
+    ) -> Committed | StaleReport | Unregistered:
+        now = self.clock()
+        return self.store.record_report(report, now, max(now - said_at_ms, 0))
 
     def _wants_a_look(self, snapshot: ClusterState, report: NodeReport) -> bool:
         """Whether a claim fails for what is known of its node: that may have changed just now.
@@ -141,33 +192,6 @@ class Arbiter:
             )
             for address in claimed
         )
-
-    def _refuse_ahead(self, report: NodeReport) -> None:
-        """A counter far ahead would mute its node for ever: the next agent's is below it.
-
-        Raises:
-            ReportRejected: reason `incarnation_ahead`.
-        """
-        ahead_s = report.incarnation - self.clock() // 1000
-        if ahead_s > MAX_INCARNATION_AHEAD_SECONDS:
-            raise ReportRejected(
-                "incarnation_ahead",
-                f"the incarnation of {report.node_name}, {report.incarnation}, is {ahead_s} s "
-                f"ahead of the arbiter's clock; {MAX_INCARNATION_AHEAD_SECONDS} s are allowed",
-            )
-
-    def _register(self, report: NodeReport) -> None:
-        """Registers a node, or refuses it as before while EC2 must not be asked again."""
-        self.describe_backoff.begin(report, self.clock())
-        self._look_up(report)
-
-    def _look_up(self, report: NodeReport) -> None:
-        try:
-            self.discovery.register(report)
-        except ReportRejected as refusal:
-            self.describe_backoff.refused(report, refusal)
-            raise
-        self.describe_backoff.taken_in(report)
 
     def _refresh(self, report: NodeReport, node: Node) -> None:
         """What was registered of a node is looked up again.
@@ -193,38 +217,15 @@ class Arbiter:
                 instance=report.instance_id,
             )
 
-    def _record(
-        self, report: NodeReport, said_at_ms: int
-    ) -> Committed | StaleReport | Unregistered:
-        now = self.clock()
-        return self.store.record_report(report, now, max(now - said_at_ms, 0))
-
-    def on_instance_state(self, instance_id: str, state: str, said_at_ms: int) -> None:
-        """Takes in EC2's word about an instance; most instances belong to no cluster."""
-        snapshot = self.store.record_instance_state(instance_id, state, said_at_ms)
-        if snapshot is not None:
-            self.reconcile(snapshot)
-
-    def write_request(
-        self,
-        case: RuleContext,
-        order: FailoverRequest | None,
-        action: str,
-        text: str,
-        facts: HistoryFacts,
-    ) -> Committed | Conflict:
-        """Set or end the failover request of an address's group, with its history entry."""
-        snapshot, address = case.state, with_request(case.request_address, order)
-        line = history.build_entry(snapshot, address, case.now_ms, action, text, facts=facts)
-        return self.store.commit(snapshot, address, (), line)
-
-    def reconcile_after_command(self, snapshot: ClusterState) -> ClusterState:
-        """Decides after an operator's write, which stands whatever becomes of what follows it."""
+    def _look_up(self, report: NodeReport) -> None:
         try:
-            snapshot = self.reconcile(snapshot)
-        except StoreError as error:
-            self.telemetry.failed(f"left to the next report: {error}", cluster=snapshot.cluster_id)
-        return self.outbox.flush(snapshot, snapshot.outbox)
+            self.discovery.register(report)
+        except ReportRejected as refusal:
+            self.describe_backoff.refused(report, refusal)
+            raise
+        self.describe_backoff.taken_in(report)
+
+    # Decide: evaluate the rules for the quorum device and for each address.
 
     def reconcile(self, snapshot: ClusterState) -> ClusterState:
         """Decides every address of the cluster; returns the newest snapshot it has.
@@ -238,13 +239,23 @@ class Arbiter:
                 if resource not in snapshot.addresses:
                     continue  # EC2's tags have renamed it meanwhile.
                 decision = decide(snapshot, resource, self.policy, self.clock())
-                snapshot = self._carry_out(snapshot, resource, decision)
+                address = snapshot.addresses[resource]
+                if not isinstance(decision, Keep):
+                    snapshot = self.commit(snapshot, address, decision)
+                elif not decision.is_routine:
+                    fields = history.build_log_fields(snapshot, address)
+                    self.telemetry.kept(decision.rule, decision.message, **fields)
         finally:
             self.notifier.flush()
-        left_ms = self.clock() - self.policy.function_timeout_ms
-        return self.outbox.flush(
-            snapshot, [line for line in snapshot.outbox if line.at_ms < left_ms]
-        )
+        return self.flush_outbox(snapshot, self.clock() - self.policy.function_timeout_ms)
+
+    def reconcile_after_command(self, snapshot: ClusterState) -> ClusterState:
+        """Decides after an operator's write, which stands whatever becomes of what follows it."""
+        try:
+            snapshot = self.reconcile(snapshot)
+        except StoreError as error:
+            self.telemetry.failed(f"left to the next report: {error}", cluster=snapshot.cluster_id)
+        return self.flush_outbox(snapshot)
 
     def _vote(self, snapshot: ClusterState) -> ClusterState:
         """Decides the third vote first: Corosync waits for it, and the addresses follow it."""
@@ -258,36 +269,9 @@ class Arbiter:
             return snapshot
         if said is not None:
             self.telemetry.decided("vote", said, cluster=snapshot.cluster_id)
-        return self.outbox.flush(outcome.state, outcome.state.outbox)
+        return self.flush_outbox(outcome.state)
 
-    @property
-    def outbox(self) -> Outbox:
-        """Tells the lines of history that wait in the state."""
-        return Outbox(self.store, self.telemetry)
-
-    @property
-    def settler(self) -> Settler:
-        """Makes EC2 agree with what was committed."""
-        return Settler(
-            store=self.store,
-            floating_ips=self.floating_ips,
-            telemetry=self.telemetry,
-            notifier=self.notifier,
-            outbox=self.outbox,
-            policy=self.policy,
-            clock=self.clock,
-            ends_at_ms=self.ends_at_ms,
-        )
-
-    def _carry_out(self, snapshot: ClusterState, resource: str, decision: Decision) -> ClusterState:
-        address = snapshot.addresses[resource]
-        if isinstance(decision, Keep):
-            if not decision.is_routine:
-                self.telemetry.kept(
-                    decision.rule, decision.message, **history.build_log_fields(snapshot, address)
-                )
-            return snapshot
-        return self.commit(snapshot, address, decision)
+    # Commit: write a decision to the table before EC2 is called.
 
     def commit(self, snapshot: ClusterState, address: Address, change: Change) -> ClusterState:
         """Writes a change and carries it out; gives the same snapshot where a race was lost."""
@@ -317,7 +301,7 @@ class Arbiter:
             return outcome.state
         self.telemetry.decided(change.rule, change.message, step=_STEPS[type(change)], **facts)
         if not isinstance(change, Update):
-            return self.settler.execute_move(
+            return self.execute_move(
                 outcome.state,
                 address.resource,
                 "" if isinstance(change, Resume) else change.facts.reason,
@@ -325,42 +309,10 @@ class Arbiter:
             )
         if after.split_brain_claimant and not address.split_brain_claimant:
             self.telemetry.count("SplitBrain", snapshot.cluster_id)
-        return self.outbox.flush(outcome.state, outcome.state.outbox)
+        return self.flush_outbox(outcome.state)
 
-
-def _not_newer(report: NodeReport, known: StaleReport) -> ReportRejected:
-    """Why a report is not taken in: it, or a newer one, came before it.
-
-    `doubled` is the course of things while reports go by two ways; `stale` is not.
-    """
-    overtaken_by = known.seq - report.seq
-    is_doubled = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
-    return ReportRejected(
-        "doubled" if is_doubled else "stale",
-        f"report {report.incarnation}.{report.seq} of {report.node_name} is not newer than "
-        f"{known.incarnation}.{known.seq}, which is known",
-    )
-
-
-# A committed grant is carried out at EC2, and what became of it is written and told.
-#
-# Nothing is caught here but a failed move, which stays `moving` in the state until R031 resumes it.
-
-COMMITS_TRIED = 2
-
-
-@dataclass(frozen=True)
-class Settler:
-    """The parts that carrying out takes; `clock` gives milliseconds since the epoch."""
-
-    store: Store
-    floating_ips: FloatingIps
-    telemetry: Telemetry
-    notifier: Notifier
-    outbox: Outbox
-    policy: Policy
-    clock: Callable[[], int]
-    ends_at_ms: int | None = None
+    # Move and confirm: apply a committed grant in EC2, then record the result. A failed move stays
+    # in the phase `moving` until rule R031 resumes it.
 
     def execute_move(
         self,
@@ -388,7 +340,7 @@ class Settler:
         except Ec2Error as error:
             return self._failed(snapshot, address, error)
         # Before the settlement, which ends their waiting: so they cost no call of their own.
-        told = self.outbox.write_history(snapshot.outbox)
+        told = self.write_history(snapshot.outbox)
         settled = transition.confirm_move(
             address,
             placed.association.association_id,
@@ -400,7 +352,7 @@ class Settler:
             self.telemetry.kept(
                 address.rule, f"term {address.term} was overtaken while it moved", **facts
             )
-            snapshot = self.outbox.remove(snapshot, told)
+            snapshot = self._remove_from_outbox(snapshot, told)
             return self._put_right(snapshot, address, reason) if again else snapshot
         self.telemetry.decided(
             address.rule,
@@ -418,6 +370,9 @@ class Settler:
             )
         return outcome.state
 
+    def _must_wait(self, snapshot: ClusterState, address: Address) -> bool:
+        return RuleContext(snapshot, address, self.policy, self.clock()).move_blocked_by is not None
+
     def _failed(self, snapshot: ClusterState, address: Address, error: Ec2Error) -> ClusterState:
         """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
         failure = (
@@ -428,7 +383,7 @@ class Settler:
         self.telemetry.failed(failure, **history.build_log_fields(snapshot, address))
         # Now, while it is known that it was not done at once: a line's first writing stays.
         lines = [history.mark_delayed(e, address, error.code) for e in snapshot.outbox]
-        told = self.outbox.write_history(lines)
+        told = self.write_history(lines)
         # What EC2 said to an earlier try must not stand for what it makes of this one.
         before = address.denied_term if error.is_definite else 0
         denied_term = address.term if error.is_denial else before
@@ -436,7 +391,7 @@ class Settler:
         throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
         again = replace(address, denied_term=denied_term, throttled=throttled)
         tried = self._tried(snapshot, again, told, soon=error.is_definite)
-        return tried or self.outbox.remove(snapshot, told)
+        return tried or self._remove_from_outbox(snapshot, told)
 
     def _tried(
         self, snapshot: ClusterState, address: Address, told: Collection[int], *, soon: bool
@@ -465,6 +420,8 @@ class Settler:
                 return outcome.state
             now = self.store.read(snapshot.cluster_id)
         return None
+
+    # Repair: apply the current grant again after a late EC2 call or a manual move.
 
     def _put_right(self, snapshot: ClusterState, overtaken: Address, reason: str) -> ClusterState:
         """A call to EC2 that ended after a newer grant was made may have displaced that one.
@@ -513,9 +470,6 @@ class Settler:
         again = self._commit_again(snapshot, address, why)
         return self.execute_move(again, resource, reason, again=False) if again else snapshot
 
-    def _must_wait(self, snapshot: ClusterState, address: Address) -> bool:
-        return RuleContext(snapshot, address, self.policy, self.clock()).move_blocked_by is not None
-
     def _is_to_call_again(self, mine: Address, now: Address) -> bool:
         """Whether this very move is still under way, and somebody's late call may be in its way.
 
@@ -545,6 +499,51 @@ class Settler:
         self.telemetry.decided("R031", why, **history.build_log_fields(snapshot, moving))
         return outcome.state
 
+    # Outbox: a history entry is committed with its state change and stays in the state until it is
+    # copied to the history. These methods do not raise StoreError, because a later invocation
+    # copies whatever is left.
+
+    def flush_outbox(self, state: ClusterState, before_ms: float = math.inf) -> ClusterState:
+        """Copy the outbox entries made before `before_ms` to the history; return the new state."""
+        entries = [entry for entry in state.outbox if entry.at_ms < before_ms]
+        return self._remove_from_outbox(state, self.write_history(entries))
+
+    def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
+        """The versions of those lines that are in the history now; the others go on waiting."""
+        told: list[int] = []
+        try:
+            for line in lines:
+                self.store.append_history(line)
+                told.append(line.version)
+        except StoreError as error:
+            self.telemetry.failed(f"a line of history waits: {error}")
+        return tuple(told)
+
+    def _remove_from_outbox(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
+        """Ends the waiting of lines that were told."""
+        if not told:
+            return snapshot
+        try:
+            self.store.remove_from_outbox(snapshot.cluster_id, told)
+        except StoreError as error:
+            self.telemetry.failed(f"a line of history will be told again: {error}")
+        left = tuple(line for line in snapshot.outbox if line.version not in told)
+        return replace(snapshot, outbox=left)
+
+
+def _not_newer(report: NodeReport, known: StaleReport) -> ReportRejected:
+    """Why a report is not taken in: it, or a newer one, came before it.
+
+    `doubled` is the course of things while reports go by two ways; `stale` is not.
+    """
+    overtaken_by = known.seq - report.seq
+    is_doubled = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
+    return ReportRejected(
+        "doubled" if is_doubled else "stale",
+        f"report {report.incarnation}.{report.seq} of {report.node_name} is not newer than "
+        f"{known.incarnation}.{known.seq}, which is known",
+    )
+
 
 def _displaced(address: Address, found: Association | None) -> Address:
     """Return the address as an unfinished move from the place where EC2 has it now."""
@@ -561,42 +560,3 @@ def _displaced(address: Address, found: Association | None) -> Address:
 def _move(address: Address) -> tuple[int, Phase, int]:
     """Which move is under way, if one is."""
     return address.term, address.phase, address.deadline_ms
-
-
-# Lines of history that were committed with their step and wait in the state until they are told.
-#
-# A table that does not take one costs nothing but time: whoever handles the cluster later tells it.
-
-
-@dataclass(frozen=True)
-class Outbox:
-    """Tells waiting lines; no method raises for a table that does not answer."""
-
-    store: Store
-    telemetry: Telemetry
-
-    def flush(self, snapshot: ClusterState, lines: Collection[HistoryEntry]) -> ClusterState:
-        """Puts waiting lines into the history; returns the snapshot without them."""
-        return self.remove(snapshot, self.write_history(lines))
-
-    def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
-        """The versions of those lines that are in the history now; the others go on waiting."""
-        told: list[int] = []
-        try:
-            for line in lines:
-                self.store.append_history(line)
-                told.append(line.version)
-        except StoreError as error:
-            self.telemetry.failed(f"a line of history waits: {error}")
-        return tuple(told)
-
-    def remove(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
-        """Ends the waiting of lines that were told."""
-        if not told:
-            return snapshot
-        try:
-            self.store.remove_from_outbox(snapshot.cluster_id, told)
-        except StoreError as error:
-            self.telemetry.failed(f"a line of history will be told again: {error}")
-        left = tuple(line for line in snapshot.outbox if line.version not in told)
-        return replace(snapshot, outbox=left)

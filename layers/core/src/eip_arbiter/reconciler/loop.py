@@ -140,7 +140,7 @@ def repair_drift(arbiter: Arbiter, snapshot: ClusterState, places: Places) -> Cl
             continue
         is_here = place and place.interface_id == case.holder.interface_id
         if is_here or (address.private_ip_index is None and case.is_claiming(case.holder)):
-            snapshot = arbiter.settler.restore_address(snapshot, resource, f"EC2 had it {where}")
+            snapshot = arbiter.restore_address(snapshot, resource, f"EC2 had it {where}")
     return snapshot
 
 
@@ -418,7 +418,7 @@ class _Run:
             entries.append(
                 history.build_standalone_entry(snapshot, now_ms + number, "problem", text)
             )
-        arbiter.outbox.write_history(entries)
+        arbiter.write_history(entries)
         return replace(seen, alerts=episodes)
 
 
