@@ -231,8 +231,8 @@ def _read_facts(rule: str, facts: Mapping[str, Any], at_ms: int) -> dict[str, st
         says = {"order": facts["ended_request_id"], "whom": is_completed and facts["node"]}
     if rule == "pause":
         says["minutes"] = str(math.ceil((int(facts["until_ms"]) - at_ms) / 60_000))
-    if rule in ("forget", "break-glass"):
-        return {}  # The specification does not have these steps, or the nodes that they name.
+    if rule == "forget":
+        return {}  # The specification does not have this step, or the node that it names.
     return {name: value for name, value in says.items() if value}
 
 

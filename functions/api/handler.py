@@ -29,7 +29,6 @@ inspection = Inspection(
     arbiter=arbiter,
     reader=DynamoDbFleetStore(dynamodb, settings.table_name),
     ec2=build_ec2(settings, ec2, config=EC2_CONFIG),
-    region=ec2.meta.region_name,
     cli_options=settings.cli_options,
 )
 lambda_handler = ApiHandler(inspection, telemetry.refused)

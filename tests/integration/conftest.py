@@ -106,7 +106,7 @@ def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
     looks = client(aws, "ec2", EC2_CONFIG)
     reader = DynamoDbFleetStore(local.dynamodb, settings.table_name)
     ec2 = build_ec2(settings, looks, config=EC2_CONFIG)
-    return Inspection(local.arbiter, reader, ec2, looks.meta.region_name)
+    return Inspection(local.arbiter, reader, ec2)
 
 
 @pytest.fixture

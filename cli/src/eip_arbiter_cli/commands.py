@@ -407,28 +407,6 @@ def forget(context: Context, cluster: str, node: str, yes: bool, reason: str | N
     context.show(context.plane.ask("forget", cluster=cluster, node=node, by=who(), reason=reason))
 
 
-@cli.command("break-glass")
-@click.argument("cluster", shell_complete=complete_cluster)
-@click.argument("target")
-@takes.resource_option
-@takes.reason_option
-@common
-def break_glass(context: Context, /, target: str, **asked: Any) -> None:
-    """Print the commands that move an address by hand."""
-    answer = context.plane.ask("break-glass", target=target, by=who(), **asked)
-    if context.wants_json:
-        context.show(answer)
-        return
-    context.tell(f"1. On {target}, as root:")
-    click.echo(answer["pacemaker"])
-    context.tell("2. Within a minute, where you have EC2's permissions:")
-    click.echo(answer["ec2"])
-    if answer["afterwards"]:
-        left = answer.get("previous_node", "the previous node")
-        context.tell(f"3. Later, to allow the service on {left} again:")
-        click.echo(answer["afterwards"])
-
-
 cli.add_command(join)
 cli.add_command(leave)
 

@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[3]
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 VERBS = (
-    "break-glass, cancel, doctor, failover, forget, history, leave, list, move, pause, "
+    "cancel, doctor, failover, forget, history, leave, list, move, pause, "
     "plan, resume, silence, status, switchover"
 )
 

@@ -20,7 +20,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VERBS = (
-    "break-glass, cancel, doctor, failover, forget, history, leave, list, move, pause, "
+    "cancel, doctor, failover, forget, history, leave, list, move, pause, "
     "plan, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"

@@ -229,13 +229,6 @@ class TestMoving:
         assert run("forget", web.id, "n2").status == 2, "it still reports"
         assert "forgotten" in run("forget", web.id, "n2", "--yes").out
 
-    def test_break_glass_prints_commands_that_can_be_piped(self, run: Run, web: Cluster) -> None:
-        ran = run("break-glass", web.id, "n2")
-        pacemaker, ec2 = ran.out.splitlines()[:2]
-        assert pacemaker.startswith("crm_resource ")
-        assert ec2.startswith("aws ec2 associate-address ")
-        assert "3. Later, to allow the service on n1 again:" in ran.err
-
 
 class TestErrors:
     def test_unreachable_is_not_refused(self, run: Run, aws: EmbeddedAws, web: Cluster) -> None:

@@ -167,7 +167,6 @@ SCENARIOS = {
     "history": Scenario("history web", Exit.OK, "R050"),
     "plan": Scenario("plan web", Exit.OK),
     "plan without a standby": Scenario("plan web", Exit.PROBLEMS, standby=BANNED),
-    "break-glass": Scenario("break-glass web n2", Exit.OK, "allow the service on n1 again"),
 }
 
 

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from eip_contract.report import ReportRejected, ResourceState
 
-from eip_arbiter.api.commands import Clearing, break_glass, ends_at_ms, leave
+from eip_arbiter.api.commands import Clearing, ends_at_ms, leave
 from eip_arbiter.api.requests import Payload, RefusedError, find_node, load_cluster
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
@@ -60,7 +60,6 @@ class Inspection:
     arbiter: Arbiter
     reader: Silences
     ec2: Ec2Reader
-    region: str = ""
     cli_options: str = ""
 
     def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:
@@ -73,7 +72,6 @@ class Inspection:
             "doctor": self.doctor,
             "silence": self.silence,
             "leave": lambda payload: leave(self.arbiter, self.reader, payload),
-            "break-glass": lambda payload: break_glass(self.arbiter, self.region, payload),
         }
 
     @property

@@ -1,0 +1,60 @@
+"""The EC2 command that `eip-agent break-glass` prints works, and the arbiter accepts its result."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+
+import pytest
+from eip_agent.doctor.break_glass import move_command
+from needs import needed
+from support.cluster_driver import Cluster
+from support.local_arbiter import Local
+
+pytestmark = pytest.mark.long
+
+
+def build_command(cluster: Cluster, target: str) -> str:
+    """Return the agent's EC2 command that moves the cluster's floating IP to a node."""
+    address, node = cluster.address, cluster.snapshot.nodes[cluster.instance(target)]
+    private_ip = node.private_ip(address.private_ip_index)
+    return move_command(address.allocation_id, node.interface_id, private_ip, cluster.aws.region)
+
+
+def test_ec2_command_moves_an_associated_ip_to_the_target(cluster: Cluster, local: Local) -> None:
+    local.settle_on_n1(cluster)
+    assert cluster.world.holder() == "n1"
+    typed(cluster, build_command(cluster, "n2"))
+    assert cluster.world.holder() == "n2"
+
+
+def test_what_a_person_moved_stays_there_and_the_history_says_so(
+    cluster: Cluster, local: Local
+) -> None:
+    """n1 died while nobody could decide; the arbiter's first word on it is that of n2."""
+    local.settle_on_n1(cluster)
+    typed(cluster, build_command(cluster, "n2"))
+    moved = len(cluster.moves())
+    for for_ms in (0, 4_000):
+        local.hear(
+            cluster.claims("n2", state="started", for_ms=for_ms, public_ips=(cluster.public_ip,))
+        )
+        local.now_ms += 4_000
+    assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
+    assert {move.to_instance for move in cluster.moves()[moved:]} <= {cluster.instance("n2")}
+    assert "it is there already, says its metadata service" in str(cluster.history("grant"))
+
+
+def typed(cluster: Cluster, command: str) -> None:
+    """Runs a command of the AWS CLI as a person with rights at EC2 would."""
+    needed("awscli", there=shutil.which("aws") is not None)
+    key, secret = cluster.aws.credentials("lab")[:2]
+    keys = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
+    subprocess.run(
+        [*shlex.split(command), "--endpoint-url", cluster.aws.endpoint_url],
+        env={"PATH": os.environ["PATH"], "HOME": "/", **keys},
+        check=True,
+        timeout=60,
+    )
