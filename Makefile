@@ -100,10 +100,10 @@ lint: $(VENV)/.dev ## Check style, types, imports and the template
 	PYTHONPATH=$(PYTHONPATH_ALL) $(VENV)/bin/lint-imports
 	$(PY) -m lab.embedded.translate template.yaml > $(VENV)/translated.json
 	$(PY) -m lab.embedded.translate examples/probe/template.yaml --parameter Targets=192.0.2.1:80 \
-		--parameter NoticesTopicArn=arn:aws:sns:eu-central-1:123456789012:notices > $(VENV)/probe.json
+		--parameter AlertTopicArn=arn:aws:sns:eu-central-1:123456789012:notices > $(VENV)/probe.json
 	$(VENV)/bin/cfn-lint --template $(VENV)/translated.json $(VENV)/probe.json examples/classic/template.yaml \
 		examples/shared-vpc/template.yaml examples/outage/template.yaml \
-		examples/notices/*.yaml
+		examples/alerts/*.yaml
 
 check: test lint build test-all ## Run everything that CI runs, the quick tests first
 

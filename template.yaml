@@ -61,9 +61,9 @@ Parameters:
     Type: String
     Default: none
     AllowedPattern: "none|[1-9][0-9]{0,3}"
-    Description: Concurrent executions reserved for the arbitrate function. Use none to share the account's quota
+    Description: Concurrent executions reserved for the arbitration function. Use none to share the account's quota
 
-  WatchMemory:
+  ReconcilerMemory:
     Type: Number
     Default: 512
     AllowedValues: [512, 1769, 3008]
@@ -95,7 +95,7 @@ Globals:
         STACK_NAME: !Ref AWS::StackName
         TABLE_NAME: !Ref Table
         BUS_NAME: !Ref Bus
-        TOPIC_ARN: !Ref Notices
+        TOPIC_ARN: !Ref AlertTopic
         RUNBOOK_URL: !Ref RunbookUrl
         DRIFT_SECONDS: !Ref DriftSeconds
         ROUTES: !Ref OverlayAddresses
@@ -119,7 +119,7 @@ Resources:
             Condition:
               "Null": {"ec2:SourceInstanceARN": "true"}
               ArnNotEquals:
-                aws:PrincipalArn: [!GetAtt ArbitrateRole.Arn, !GetAtt WatchRole.Arn, !GetAtt OperateRole.Arn]
+                aws:PrincipalArn: [!GetAtt ArbitrationRole.Arn, !GetAtt ReconcilerRole.Arn, !GetAtt ApiRole.Arn]
           - Sid: InstancesOnlyForThemselves
             Effect: Deny
             Principal: "*"
@@ -130,16 +130,16 @@ Resources:
               ForAnyValue:StringNotEquals:
                 events:source: "eip-arbiter.node/${ec2:SourceInstanceARN}"
 
-  Notices:
+  AlertTopic:
     # Mails for people: each move, each problem and each alarm. Programs listen on the bus.
     Type: AWS::SNS::Topic
     Properties:
       DisplayName: EIP Arbiter
 
-  NoticesPolicy:
+  AlertTopicPolicy:
     Type: AWS::SNS::TopicPolicy
     Properties:
-      Topics: [!Ref Notices]
+      Topics: [!Ref AlertTopic]
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -147,14 +147,14 @@ Resources:
             Effect: Allow
             Principal: {Service: cloudwatch.amazonaws.com}
             Action: sns:Publish
-            Resource: !Ref Notices
+            Resource: !Ref AlertTopic
             Condition: {StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}}
 
   NotifyByEmail:
     Type: AWS::SNS::Subscription
     Condition: HasEmail
     Properties:
-      TopicArn: !Ref Notices
+      TopicArn: !Ref AlertTopic
       Protocol: email
       Endpoint: !Ref NotifyEmail
 
@@ -209,14 +209,14 @@ Resources:
       RetentionPolicy: Delete  # a function keeps the code of its layers
     Metadata: {BuildMethod: makefile, BuildArchitecture: arm64}
 
-  Arbitrate:
+  Arbitration:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/arbitration
       Description: Node reports in, at most one move of each address out
-      Role: !GetAtt ArbitrateRole.Arn
-      LoggingConfig: {LogGroup: !Ref ArbitrateLogs}
+      Role: !GetAtt ArbitrationRole.Arn
+      LoggingConfig: {LogGroup: !Ref ArbitrationLogs}
       ReservedConcurrentExecutions: !If [HasReserved, !Ref ReservedConcurrency, !Ref AWS::NoValue]
       EventInvokeConfig:
         # An old report is worth nothing: the next one says everything again. Lambda's first retry
@@ -236,20 +236,20 @@ Resources:
             RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 2}
             DeadLetterConfig: {Arn: !GetAtt DeadLetters.Arn}
 
-  ArbitrateUrgent:
-    # What Arbitrate does, for what must not wait behind the reports that come by EventBridge, however
+  ArbitrationUrgent:
+    # What Arbitration does, for what must not wait behind the reports that come by EventBridge, however
     # many these are: what nodes send to the URL below, and EC2's own events. Those are rare and nobody
     # repeats them, so an error of DynamoDB must not lose one: Lambda invokes again after one minute and
-    # after two more. As part of Arbitrate they would share its settings with the reports, each of which
+    # after two more. As part of Arbitration they would share its settings with the reports, each of which
     # would come again too. A word that comes so late still counts for a node that has been silent since.
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/arbitration
-      Description: Arbitrate for what is urgent - calls by nodes, and EC2's state changes
+      Description: Arbitration for what is urgent - calls by nodes, and EC2's state changes
       # The same code makes the same calls, and writes the same log.
-      Role: !GetAtt ArbitrateRole.Arn
-      LoggingConfig: {LogGroup: !Ref ArbitrateLogs}
+      Role: !GetAtt ArbitrationRole.Arn
+      LoggingConfig: {LogGroup: !Ref ArbitrationLogs}
       EventInvokeConfig:
         # Both waits, three invocations and some slack.
         MaximumEventAgeInSeconds: 300
@@ -268,27 +268,27 @@ Resources:
             RetryPolicy: {MaximumEventAgeInSeconds: 300, MaximumRetryAttempts: 4}
             DeadLetterConfig: {Arn: !GetAtt DeadLetters.Arn}
 
-  ArbitrateUrl:
+  ArbitrationUrl:
     # An alarm's reports come by here as well, and are answered with the state: neither EventBridge nor
     # Lambda's asynchronous queue is between a node and its grant then. Only who signs may call.
     Type: AWS::Lambda::Url
     Condition: HasFunctionUrl
     Properties:
       AuthType: AWS_IAM
-      TargetFunctionArn: !GetAtt ArbitrateUrgent.Arn
+      TargetFunctionArn: !GetAtt ArbitrationUrgent.Arn
 
-  Watch:
+  Reconciler:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/reconciler
       Description: Each minute, finds the problems of each cluster and tells people when one begins or ends
-      Role: !GetAtt WatchRole.Arn
-      MemorySize: !Ref WatchMemory
+      Role: !GetAtt ReconcilerRole.Arn
+      MemorySize: !Ref ReconcilerMemory
       # It looks at one cluster after the other. A move that it carries on is bounded by the move's
       # own deadline and EC2's client time-outs, not by this.
       Timeout: 55
-      LoggingConfig: {LogGroup: !Ref WatchLogs}
+      LoggingConfig: {LogGroup: !Ref ReconcilerLogs}
       # The next minute looks again.
       EventInvokeConfig: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 0}
       Events:
@@ -298,52 +298,52 @@ Resources:
             Schedule: rate(1 minute)
             RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 0}
 
-  Operate:
+  Api:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/api
       Description: "The operator's manual invoke: a verb in, an answer in words out"
-      Role: !GetAtt OperateRole.Arn
+      Role: !GetAtt ApiRole.Arn
       Timeout: 25  # it waits up to 15 s for the outcome of an order
       MemorySize: 1769  # a whole core: a person waits, and what takes less time costs no more
-      LoggingConfig: {LogGroup: !Ref OperateLogs}
+      LoggingConfig: {LogGroup: !Ref ApiLogs}
 
-  Widget:
+  Dashboard:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/dashboard
       Description: The dashboard's custom widget
-      Role: !GetAtt WidgetRole.Arn
-      MemorySize: 1769  # as Operate
+      Role: !GetAtt DashboardRole.Arn
+      MemorySize: 1769  # as Api
       Environment:
         Variables:
-          OPERATE_ARN: !GetAtt Operate.Arn
-      LoggingConfig: {LogGroup: !Ref WidgetLogs}
+          API_FUNCTION_ARN: !GetAtt Api.Arn
+      LoggingConfig: {LogGroup: !Ref DashboardLogs}
 
-  ArbitrateLogs:
+  ArbitrationLogs:
     Type: AWS::Logs::LogGroup
     Properties:
-      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-arbitrate
+      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-arbitration
       RetentionInDays: !Ref LogRetentionDays
 
-  WatchLogs:
+  ReconcilerLogs:
     Type: AWS::Logs::LogGroup
     Properties:
-      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-watch
+      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-reconciler
       RetentionInDays: !Ref LogRetentionDays
 
-  OperateLogs:
+  ApiLogs:
     Type: AWS::Logs::LogGroup
     Properties:
-      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-operate
+      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-api
       RetentionInDays: !Ref LogRetentionDays
 
-  WidgetLogs:
+  DashboardLogs:
     Type: AWS::Logs::LogGroup
     Properties:
-      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-widget
+      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-dashboard
       RetentionInDays: !Ref LogRetentionDays
 
   DeadLetters:
@@ -367,7 +367,7 @@ Resources:
               StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
               ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:rule/*"}
 
-  ArbitrateRole:
+  ArbitrationRole:
     Type: AWS::IAM::Role
     Properties:
       AssumeRolePolicyDocument: &LambdaAssumes
@@ -383,7 +383,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt ArbitrateLogs.Arn
+                Resource: !GetAtt ArbitrationLogs.Arn
         - PolicyName: dead-letters
           PolicyDocument:
             Version: "2012-10-17"
@@ -416,7 +416,7 @@ Resources:
               - &MailStatement
                 Effect: Allow
                 Action: sns:Publish
-                Resource: !Ref Notices
+                Resource: !Ref AlertTopic
         - &AddressesPolicy
           PolicyName: addresses
           PolicyDocument:
@@ -457,7 +457,7 @@ Resources:
                   Resource: !Ref RouteTablesRole
                 - !Ref AWS::NoValue
 
-  WatchRole:
+  ReconcilerRole:
     Type: AWS::IAM::Role
     Properties:
       AssumeRolePolicyDocument: *LambdaAssumes
@@ -468,7 +468,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt WatchLogs.Arn
+                Resource: !GetAtt ReconcilerLogs.Arn
         - *StatePolicy
         - &AllClustersPolicy
           PolicyName: all-clusters
@@ -491,10 +491,10 @@ Resources:
                     events:detail-type: [Address Moved, Problem Began, Problem Ended, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - *MailStatement
-        # The arbitrate function's own: it compares the same tags, and a dry run answers for its moves.
+        # The arbitration function's own: it compares the same tags, and a dry run answers for its moves.
         - *AddressesPolicy
 
-  OperateRole:
+  ApiRole:
     Type: AWS::IAM::Role
     Properties:
       AssumeRolePolicyDocument: *LambdaAssumes
@@ -505,7 +505,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt OperateLogs.Arn
+                Resource: !GetAtt ApiLogs.Arn
         - *StatePolicy
         - *AllClustersPolicy
         - PolicyName: history
@@ -529,7 +529,7 @@ Resources:
               - *RouteStatement
               - *RoutesRoleStatement
 
-  WidgetRole:
+  DashboardRole:
     Type: AWS::IAM::Role
     Properties:
       AssumeRolePolicyDocument: *LambdaAssumes
@@ -540,7 +540,7 @@ Resources:
             Statement:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt WidgetLogs.Arn
+                Resource: !GetAtt DashboardLogs.Arn
         - PolicyName: look
           PolicyDocument:
             Version: "2012-10-17"
@@ -563,7 +563,7 @@ Resources:
           - Sid: SeeAndOrder
             Effect: Allow
             Action: lambda:InvokeFunction
-            Resource: [!GetAtt Widget.Arn, !GetAtt Operate.Arn]
+            Resource: [!GetAtt Dashboard.Arn, !GetAtt Api.Arn]
           - Sid: FindTheFunction
             Effect: Allow
             Action: cloudformation:DescribeStacks
@@ -571,11 +571,11 @@ Resources:
           - Sid: OpenTheDashboard
             Effect: Allow
             Action: cloudwatch:GetDashboard
-            Resource: !Sub arn:${AWS::Partition}:cloudwatch::${AWS::AccountId}:dashboard/${Dashboard}
+            Resource: !Sub arn:${AWS::Partition}:cloudwatch::${AWS::AccountId}:dashboard/${CloudWatchDashboard}
           - Sid: ReadTheDecisions
             Effect: Allow
             Action: logs:StartQuery
-            Resource: [!GetAtt ArbitrateLogs.Arn, !GetAtt OperateLogs.Arn, !GetAtt WatchLogs.Arn]
+            Resource: [!GetAtt ArbitrationLogs.Arn, !GetAtt ApiLogs.Arn, !GetAtt ReconcilerLogs.Arn]
           # These know no resource.
           - Sid: ReadTheGraphs
             Effect: Allow
@@ -608,7 +608,7 @@ Resources:
           - Sid: SpeakUrgently
             Effect: Allow
             Action: lambda:InvokeFunctionUrl
-            Resource: !GetAtt ArbitrateUrgent.Arn
+            Resource: !GetAtt ArbitrationUrgent.Arn
             Condition:
               StringEquals: {"lambda:FunctionUrlAuthType": AWS_IAM}
               "Null": {"ec2:SourceInstanceARN": "false"}
@@ -617,22 +617,22 @@ Resources:
           - Sid: ButOnlyByTheUrl
             Effect: Allow
             Action: lambda:InvokeFunction
-            Resource: !GetAtt ArbitrateUrgent.Arn
+            Resource: !GetAtt ArbitrationUrgent.Arn
             Condition:
               Bool: {"lambda:InvokedViaFunctionUrl": "true"}
               "Null": {"ec2:SourceInstanceARN": "false"}
 
   # Alarms are about the arbiter itself. An alarm cannot name a cluster, so the problems of clusters are events and
   # mails. Each alarm says what is so, what to type and where the runbook says more.
-  WatchAlarm:
+  ReconcilerAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub
         - >-
           The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
-          Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for WatchMemory.
-          Type: aws logs tail ${WatchLogs} --since 15m --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for ReconcilerMemory.
+          Type: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}the-per-minute-check-fails
         - &Runbook
           Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
@@ -646,7 +646,7 @@ Resources:
       EvaluationPeriods: 3
       # That nobody looks is no calm.
       TreatMissingData: breaching
-      AlarmActions: &Notify [!Ref Notices]
+      AlarmActions: &Notify [!Ref AlertTopic]
       OKActions: *Notify
 
   EventsLostAlarm:
@@ -657,7 +657,7 @@ Resources:
           An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
           not affected. The log line "was not sent" has the whole event, and the history has every move.
           Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-lost
         - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
@@ -674,17 +674,17 @@ Resources:
       AlarmActions: *Notify
       OKActions: *Notify
 
-  ArbitrateErrorsAlarm:
+  ArbitrationErrorsAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub
         - >-
-          The arbitrate function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
+          The arbitration function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
           lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
           has no level: search for record.status = "timeout", which means a slow AWS API.
-          Type: aws logs tail ${ArbitrateLogs} --since 15m --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
-          Runbook: ${Runbook}the-arbitrate-function-fails
+          Type: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
+          Runbook: ${Runbook}the-arbitration-function-fails
         - *Runbook
       Metrics:
         - {Id: all, Label: Errors of both functions that arbitrate, Expression: reports + urgent}
@@ -697,7 +697,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: Errors
               Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitrate}
+                - {Name: FunctionName, Value: !Ref Arbitration}
         - Id: urgent
           ReturnData: false
           MetricStat:
@@ -707,7 +707,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: Errors
               Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrateUrgent}
+                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
       EvaluationPeriods: 3
@@ -725,7 +725,7 @@ Resources:
           dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
           the next one contains everything again.
           Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-given-up
         - *Runbook
       Namespace: AWS/SQS
@@ -752,7 +752,7 @@ Resources:
           those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
           and ask AWS for a higher quota: a new account has 10.
           Type: aws lambda get-account-settings --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}lambda-is-throttled
         - *Runbook
       Metrics:
@@ -766,7 +766,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: Throttles
               Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitrate}
+                - {Name: FunctionName, Value: !Ref Arbitration}
         - Id: urgent
           ReturnData: false
           MetricStat:
@@ -776,7 +776,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: Throttles
               Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrateUrgent}
+                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
       EvaluationPeriods: 3
@@ -791,15 +791,15 @@ Resources:
       AlarmDescription: !Sub
         - >-
           A function failed for an event, or an event was not delivered. The first is the usual case, and
-          one error is enough (ArbitrateErrorsAlarm needs two minutes of them): search the log of the arbitrate function
+          one error is enough (ArbitrationErrorsAlarm needs two minutes of them): search the log of the arbitration function
           for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
           was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
           Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-dropped
         - *Runbook
       # The sum of what only AWS sees. Unlike the queue's own metric, these do not sleep.
-      # AsyncEventsDropped counts an event whose last attempt failed, too: for Arbitrate, which is not
+      # AsyncEventsDropped counts an event whose last attempt failed, too: for Arbitration, which is not
       # retried, each error.
       Metrics:
         # Most of these have no data most of the time. AWS documents that + takes that as 0, and not what SUM does.
@@ -815,7 +815,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: AsyncEventsDropped
               Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitrate}
+                - {Name: FunctionName, Value: !Ref Arbitration}
         - Id: droppedStates
           ReturnData: false
           MetricStat:
@@ -825,7 +825,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: AsyncEventsDropped
               Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrateUrgent}
+                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
         - Id: undelivered
           ReturnData: false
           MetricStat:
@@ -835,7 +835,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: DestinationDeliveryFailures
               Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitrate}
+                - {Name: FunctionName, Value: !Ref Arbitration}
         - Id: undeliveredStates
           ReturnData: false
           MetricStat:
@@ -845,7 +845,7 @@ Resources:
               Namespace: AWS/Lambda
               MetricName: DestinationDeliveryFailures
               Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrateUrgent}
+                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
         - Id: reports
           ReturnData: false
           MetricStat:
@@ -856,7 +856,7 @@ Resources:
               MetricName: FailedInvocations
               Dimensions:
                 - {Name: EventBusName, Value: !Ref Bus}
-                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt ArbitrateNodeReport.Arn]]}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt ArbitrationNodeReport.Arn]]}
         - Id: states
           ReturnData: false
           MetricStat:
@@ -866,7 +866,7 @@ Resources:
               Namespace: AWS/Events
               MetricName: FailedInvocations
               Dimensions:
-                - {Name: RuleName, Value: !Ref ArbitrateUrgentInstanceState}
+                - {Name: RuleName, Value: !Ref ArbitrationUrgentInstanceState}
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
       EvaluationPeriods: 5
@@ -881,10 +881,10 @@ Resources:
       AlarmDescription: !Sub
         - >-
           The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
-          neither keep nor get an address. The WARNING lines in the log of the arbitrate function say which node and
+          neither keep nor get an address. The WARNING lines in the log of the arbitration function say which node and
           why. The dashboard shows the same reasons.
-          Type: aws logs tail ${ArbitrateLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+          Type: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
+          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}a-nodes-reports-are-rejected
         - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
@@ -900,7 +900,7 @@ Resources:
       AlarmActions: *Notify
       OKActions: *Notify
 
-  Dashboard:
+  CloudWatchDashboard:
     Type: AWS::CloudWatch::Dashboard
     Properties:
       # Dashboards are the account's, whatever the region.
@@ -909,7 +909,7 @@ Resources:
         {
           "widgets": [
             {"type": "custom", "x": 0, "y": 0, "width": 24, "height": 15, "properties": {
-              "title": "Clusters", "endpoint": "${Widget.Arn}",
+              "title": "Clusters", "endpoint": "${Dashboard.Arn}",
               "updateOn": {"refresh": true, "resize": false, "timeRange": false}}},
             {"type": "metric", "x": 0, "y": 15, "width": 8, "height": 6, "properties": {
               "title": "Clusters with problems", "region": "${AWS::Region}",
@@ -928,15 +928,15 @@ Resources:
             {"type": "metric", "x": 16, "y": 15, "width": 8, "height": 6, "properties": {
               "title": "Reports: invocations, errors, rejected", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
-                ["AWS/Lambda", "Invocations", "FunctionName", "${Arbitrate}", {"label": "by EventBridge"}],
-                ["AWS/Lambda", "Invocations", "FunctionName", "${ArbitrateUrgent}", {"label": "by the function's URL"}],
-                ["AWS/Lambda", "Errors", "FunctionName", "${Arbitrate}", {"label": "errors, by EventBridge"}],
-                ["AWS/Lambda", "Errors", "FunctionName", "${ArbitrateUrgent}", {"label": "errors, by the function's URL"}],
+                ["AWS/Lambda", "Invocations", "FunctionName", "${Arbitration}", {"label": "by EventBridge"}],
+                ["AWS/Lambda", "Invocations", "FunctionName", "${ArbitrationUrgent}", {"label": "by the function's URL"}],
+                ["AWS/Lambda", "Errors", "FunctionName", "${Arbitration}", {"label": "errors, by EventBridge"}],
+                ["AWS/Lambda", "Errors", "FunctionName", "${ArbitrationUrgent}", {"label": "errors, by the function's URL"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Reason} MetricName=\"RejectedReports\"', 'Sum', 60)", "label": "rejected"}]
               ]}},
             {"type": "log", "x": 0, "y": 21, "width": 24, "height": 9, "properties": {
               "title": "Decisions: what, why, which rule and term", "region": "${AWS::Region}", "view": "table",
-              "query": "SOURCE '${ArbitrateLogs}' | SOURCE '${OperateLogs}' | SOURCE '${WatchLogs}' | filter ispresent(rule) or level = 'ERROR' or record.status in ['timeout', 'error', 'failure'] | fields @timestamp, cluster, rule, term, coalesce(message, type) as what, record.status | sort @timestamp desc | limit 50"}}
+              "query": "SOURCE '${ArbitrationLogs}' | SOURCE '${ApiLogs}' | SOURCE '${ReconcilerLogs}' | filter ispresent(rule) or level = 'ERROR' or record.status in ['timeout', 'error', 'failure'] | fields @timestamp, cluster, rule, term, coalesce(message, type) as what, record.status | sort @timestamp desc | limit 50"}}
           ]
         }
 
@@ -952,24 +952,24 @@ Outputs:
     Export: {Name: !Sub '${AWS::StackName}-TableName'}
   FunctionUrl:
     Description: "Second path for urgent reports: `function_url` in the agent's settings"
-    Value: !If [HasFunctionUrl, !GetAtt ArbitrateUrl.FunctionUrl, none]
+    Value: !If [HasFunctionUrl, !GetAtt ArbitrationUrl.FunctionUrl, none]
     Export: {Name: !Sub '${AWS::StackName}-FunctionUrl'}
   NodePolicyArn:
     Description: Managed policy for the role of the cluster's instances
     Value: !Ref NodePolicy
     Export: {Name: !Sub '${AWS::StackName}-NodePolicyArn'}
-  NoticesTopicArn:
+  AlertTopicArn:
     Description: SNS topic with a mail for every move and every problem, and with the alarms
-    Value: !Ref Notices
+    Value: !Ref AlertTopic
   OperatorPolicyArn:
     Description: Managed policy for the people who operate the clusters
     Value: !Ref OperatorPolicy
-  ArbitrateFunction:
+  ArbitrationFunction:
     Description: Function that decides and moves addresses. Its log has every decision
-    Value: !Ref Arbitrate
-  OperateFunction:
+    Value: !Ref Arbitration
+  ApiFunction:
     Description: Function that takes the operator commands
-    Value: !Ref Operate
+    Value: !Ref Api
   DashboardUrl:
     Description: Dashboard of all clusters
-    Value: !Sub https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${Dashboard}
+    Value: !Sub https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}

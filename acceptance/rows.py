@@ -134,7 +134,7 @@ QUESTIONS: Mapping[str, Question] = {
         "How long does a client outside get no page?", "less than 30 s", _CLIENT),
     "own_notice": Question(
         "Is that move announced on the SNS topic?", "yes",
-        "Nobody gets mail about moves. The log of the arbitrate function has the refusal."),
+        "Nobody gets mail about moves. The log of the arbitration function has the refusal."),
     "switchover": Question("You move the resource with Pacemaker", "as for `order`", _FAILOVER),
     "switchover_client": Question("The client's gap then", "less than 30 s", _CLIENT),
     "power_loss": Question("The active node's kernel restarts", "as for `order`", _FAILOVER),

@@ -188,9 +188,7 @@ class Run:
         Raises:
             AcceptanceError: It was refused, it came to nothing, or its outcome is not known.
         """
-        answer: dict[str, Any] = self.invoke(
-            "Operate", {"verb": verb, "cluster": CLUSTER, **fields}
-        )
+        answer: dict[str, Any] = self.invoke("Api", {"verb": verb, "cluster": CLUSTER, **fields})
         if answer["outcome"] in {"refused", "ended", "unknown"}:
             raise AcceptanceError(f"{verb}: {answer['sentence']}")
         return answer

@@ -87,12 +87,12 @@ def started(code: str) -> Callable[[], object]:
 
 
 def handler_start() -> str:
-    """Code that starts the arbitrate function as Lambda's init phase does."""
+    """Code that starts the arbitration function as Lambda's init phase does."""
     sys.path.insert(0, str(ROOT))
     from lab.embedded.translate import translate  # noqa: PLC0415 - slow, and for this only
 
     translation = translate(ROOT / "template.yaml", {}, "eu-central-1")
-    function = translation.template["Resources"]["Arbitrate"]["Properties"]
+    function = translation.template["Resources"]["Arbitration"]["Properties"]
     variables = {
         name: value if isinstance(value, str) else "bench"
         for name, value in function["Environment"]["Variables"].items()
@@ -138,7 +138,7 @@ def decisions() -> list[Figure]:
     pairs = [(measured(start, 1), measured(bare, 1)) for _ in range(STARTS)]
     figures.append(
         figure(
-            "cold start of arbitrate",
+            "cold start of arbitration",
             [one[0] for one, _ in pairs],
             "boto3 and the same two clients",
             [other[0] for _, other in pairs],

@@ -51,7 +51,7 @@ def overload(seconds: float) -> dict[str, Any]:
         crowd = Crowd(site, Path(folder))
         told: dict[str, Any] = {"reports_a_second": rate, "seconds": seconds}
         told["before"] = _starts(cluster, active, seconds / 6)
-        function = site.aws.functions.get("Arbitrate")
+        function = site.aws.functions.get("Arbitration")
         function.spec = replace(function.spec, reserved_concurrency=CONCURRENCY)
         site.aws.faults.set("slow", service="dynamodb", seconds=SLOW_SECONDS)
         crowd.begin(rate)

@@ -33,7 +33,7 @@ class Mailbox:
         name, self._sqs = f"mailbox-{uuid.uuid4().hex}", aws.client("sqs", "looks")
         self._url = self._sqs.create_queue(QueueName=name)["QueueUrl"]
         aws.client("sns", "looks").subscribe(
-            TopicArn=aws.outputs["NoticesTopicArn"],
+            TopicArn=aws.outputs["AlertTopicArn"],
             Protocol="sqs",
             Endpoint=f"arn:aws:sqs:{aws.region}:{aws.account_id}:{name}",
         )

@@ -138,7 +138,7 @@ class Scenes(Stage):
         """An operator orders the service to the other node; the address follows."""
         active, standby = self.active()
         outcome, _ = self.begin(f"forced failover: an operator orders the service to {standby}")
-        fault = self.timeline.fault(f"invoke Operate: failover to {standby}")
+        fault = self.timeline.fault(f"invoke Api: failover to {standby}")
         wrong = fail_over(self.site.aws, standby)
         self.expect(outcome, not wrong, f"the verb says moved, not: {wrong}")
         self.await_takeover(outcome, standby)

@@ -46,7 +46,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
 
     def __enter__(self) -> Self:
         """Looks once, since the watch's first minute is still to come, and serves."""
-        self.aws.invoke("Watch", {})
+        self.aws.invoke("Reconciler", {})
         self._thread.start()
         return self
 
@@ -61,10 +61,10 @@ class WidgetServer(http.server.ThreadingHTTPServer):
         """The widget as it answers now, to a button of its own or to a refresh."""
         forms = _fields(visit.forms) if self.aws.guesses.widgets_carry_forms else {}
         context = {"theme": visit.theme, "forms": {"all": forms}, "params": {}}
-        markup = self.aws.invoke("Widget", {**payload, "widgetContext": context}).result
+        markup = self.aws.invoke("Dashboard", {**payload, "widgetContext": context}).result
         widget = cleaned(str(markup))
         visit = Visit(visit.token, visit.dark, json.dumps(widget.fields()))
-        arn = self.aws.functions.get("Widget").spec.arn
+        arn = self.aws.functions.get("Dashboard").spec.arn
         return dashboard(widget, arn, visit, self.playground, nonce)
 
 

@@ -28,7 +28,7 @@ ROOT = Path(__file__).parents[1]
 CLUSTER_ID = "web"
 VIP = "10.99.0.10"
 """The overlay address of a cluster that has one."""
-ARBITERS = ("Arbitrate", "ArbitrateUrgent")
+ARBITERS = ("Arbitration", "ArbitrationUrgent")
 """The functions that take reports in, by EventBridge and by the URL."""
 START_TIMEOUT_SECONDS = 60
 _STATUS_TRIES, _STATUS_PAUSE_SECONDS = 10, 0.5
@@ -88,7 +88,7 @@ def status_of(aws: EmbeddedAws) -> dict[str, Any]:
     """
     answer: dict[str, Any] = {}
     for _ in range(_STATUS_TRIES):
-        answer = aws.invoke("Operate", {"verb": "status", "cluster": CLUSTER_ID}).result or {}
+        answer = aws.invoke("Api", {"verb": "status", "cluster": CLUSTER_ID}).result or {}
         if "addresses" in answer:
             return answer
         time.sleep(_STATUS_PAUSE_SECONDS)
@@ -98,7 +98,7 @@ def status_of(aws: EmbeddedAws) -> dict[str, Any]:
 def fail_over(aws: EmbeddedAws, target: str) -> str:
     """Orders a failover and waits for its end; gives what went wrong, if anything did."""
     order = {"verb": "failover", "cluster": CLUSTER_ID, "target": target}
-    while (answer := aws.invoke("Operate", order).result or {}).get("outcome") == "accepted":
+    while (answer := aws.invoke("Api", order).result or {}).get("outcome") == "accepted":
         order["request_id"] = answer["order"]
     return "" if answer.get("outcome") == "moved" else str(answer.get("sentence", answer))
 

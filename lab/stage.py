@@ -241,7 +241,7 @@ class Stage:
         outcome.moves = len([m for m in moves if m.to_instance])
         outcome.rule, outcome.term = (grants[-1].rule, grants[-1].term) if grants else ("", 0)
         outcome.cold_starts = self.timeline.cold_starts
-        calls = journal.calls(since=since, principal="Arbitrate*")
+        calls = journal.calls(since=since, principal="Arbitration*")
         outcome.calls = dict(Counter(call.operation for call in calls))
 
     def started(self, since: float, fault: float) -> float | None:

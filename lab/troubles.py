@@ -169,9 +169,7 @@ def order_not_followed(it: OnCall) -> None:
         if not it.arrived:
             it.arrives("`list`", status["problems"][0]["sentence"])
         time.sleep(1.0)
-    lines = it.site.aws.invoke("Operate", {"verb": "history", "cluster": CLUSTER_ID}).result[
-        "lines"
-    ]
+    lines = it.site.aws.invoke("Api", {"verb": "history", "cluster": CLUSTER_ID}).result["lines"]
     ended = next(line["facts"] for line in lines if "ended_request_id" in line["facts"])
     it.arrives("`switchover`", ended["reason"])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))

@@ -18,7 +18,7 @@ SET_OFF = "set off by the acceptance run"
 def alarm(run: Run) -> list[Row]:
     """An alarm that is told to go off, and to be calm again."""
     cloudwatch = run.account.client("cloudwatch")
-    name = run.stacks.resources(run.names.control)["WatchAlarm"]
+    name = run.stacks.resources(run.names.control)["ReconcilerAlarm"]
     cloudwatch.set_alarm_state(AlarmName=name, StateValue="ALARM", StateReason=SET_OFF)
     # Not by its name: a new alarm sends its first state by itself.
     body = _arrived(run, SET_OFF)
@@ -51,7 +51,7 @@ def queue_url(run: Run) -> str:
     except ClientError as error:
         if "NonExistentQueue" not in error.response["Error"]["Code"]:
             raise
-    topic = run.stacks.outputs(run.names.control)["NoticesTopicArn"]
+    topic = run.stacks.outputs(run.names.control)["AlertTopicArn"]
     url = str(sqs.create_queue(QueueName=run.names.queue)["QueueUrl"])
     found = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
     arn = found["Attributes"]["QueueArn"]

@@ -76,7 +76,7 @@ def tags(run: Run) -> list[Row]:
 def _as_function(run: Run) -> Any:
     """A client of EC2 that may do what the functions may. The clean-up removes its role."""
     iam, names = run.account.client("iam"), run.names
-    theirs = run.stacks.resources(names.control)["ArbitrateRole"]
+    theirs = run.stacks.resources(names.control)["ArbitrationRole"]
     policy = iam.get_role_policy(RoleName=theirs, PolicyName=ROLE_POLICY)["PolicyDocument"]
     caller = run.account.client("sts").get_caller_identity()
     # The account's own policies decide who may take it; an administrator may.

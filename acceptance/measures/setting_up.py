@@ -20,7 +20,7 @@ from acceptance.waiting import AcceptanceError, NeedsError, TooLateError, reason
 
 CONTROL = {"OverlayAddresses": "yes"}
 """The parameters of the product's stack."""
-_OF_THE_URL = re.compile(r"ArbitrateUrl|Lambda::Url|FunctionUrl")
+_OF_THE_URL = re.compile(r"ArbitrationUrl|Lambda::Url|FunctionUrl")
 _URL_CHECK = "Function URL"
 
 

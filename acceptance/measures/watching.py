@@ -23,7 +23,7 @@ def widget(run: Run) -> list[Row]:
         "width": 900,
         "height": 600,
     }
-    html = run.invoke("Widget", {"cluster": CLUSTER, "widgetContext": context})
+    html = run.invoke("Dashboard", {"cluster": CLUSTER, "widgetContext": context})
     row = judge.page(html, list(run.instances()))
     if row.verdict != "as expected":
         run.need("doctor")  # the nodes may never have reported
@@ -33,7 +33,7 @@ def widget(run: Run) -> list[Row]:
 def search(run: Run) -> list[Row]:
     """The dashboard's own expressions, with the moves of this run."""
     cloudwatch = run.account.client("cloudwatch")
-    name = run.stacks.resources(run.names.control)["Dashboard"]
+    name = run.stacks.resources(run.names.control)["CloudWatchDashboard"]
     body = json.loads(cloudwatch.get_dashboard(DashboardName=name)["DashboardBody"])
     expressions = _expressions(body)
     if not expressions:
@@ -62,7 +62,7 @@ def search(run: Run) -> list[Row]:
 
 def event_latency(run: Run) -> list[Row]:
     """EventBridge's own times from PutEvents to the invocation, of all reports of this run."""
-    bus, rule = run.stacks.resources(run.names.control)["ArbitrateNodeReport"].split("|")
+    bus, rule = run.stacks.resources(run.names.control)["ArbitrationNodeReport"].split("|")
     metric = {
         "Namespace": "AWS/Events",
         "MetricName": "IngestionToInvocationStartLatency",
@@ -97,7 +97,7 @@ def _expressions(body: Any) -> dict[str, str]:
 
 def logs(run: Run) -> list[Row]:
     """A decision of this run, by what the dashboard's query asks for."""
-    group = run.stacks.resources(run.names.control)["ArbitrateLogs"]
+    group = run.stacks.resources(run.names.control)["ArbitrationLogs"]
     client = run.account.client("logs")
     deadline = time.monotonic() + (run.pace.metric if run.has("doctor") else 0)
     while True:

@@ -10,7 +10,7 @@ Parameters:
     # At most ten, so that one look fits the function's time.
     AllowedPattern: "([0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5})(,[0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5}){0,9}"
     Description: The Elastic IPs with the port of their service, as 203.0.113.10:443,203.0.113.11:25
-  NoticesTopicArn:
+  AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
     Description: Whom to tell, such as the output of that name of the arbiter's stack
@@ -108,5 +108,5 @@ Resources:
       EvaluationPeriods: 3
       DatapointsToAlarm: 2
       TreatMissingData: breaching
-      AlarmActions: [!Ref NoticesTopicArn]
-      OKActions: [!Ref NoticesTopicArn]
+      AlarmActions: [!Ref AlertTopicArn]
+      OKActions: [!Ref AlertTopicArn]

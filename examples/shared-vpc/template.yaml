@@ -30,9 +30,9 @@ Resources:
             Condition:
               ArnLike:
                 aws:PrincipalArn:
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ArbitrateRole-*
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-OperateRole-*
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-WatchRole-*
+                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ArbitrationRole-*
+                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ApiRole-*
+                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ReconcilerRole-*
       Policies:
         - PolicyName: routes
           PolicyDocument:

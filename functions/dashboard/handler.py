@@ -21,10 +21,10 @@ board = Dashboard(
     ),
     zones=ZoneCache(boto3.client("ec2", config=EC2_DASHBOARD_CONFIG)),
     checker=HealthChecker(settings.policy, now_ms, settings.cli_options),
-    api_arn=os.environ["OPERATE_ARN"],
+    api_arn=os.environ["API_FUNCTION_ARN"],
 )
 
 
 def lambda_handler(event: Any, context: Any) -> str:
-    """Answers CloudWatch with HTML; it changes nothing. The buttons call the operate function."""
+    """Answers CloudWatch with HTML; it changes nothing. The buttons call the API function."""
     return board.render(event if isinstance(event, dict) else {}, context.invoked_function_arn)

@@ -66,7 +66,7 @@ class Lab:
     def verb(self, verb: str, **request: object) -> dict[str, Any]:
         """What an operator's verb answers."""
         asked = {"verb": verb, "cluster": CLUSTER_ID, **request}
-        answer: dict[str, Any] = self.aws.invoke("Operate", asked).result
+        answer: dict[str, Any] = self.aws.invoke("Api", asked).result
         return answer
 
     def holder(self) -> str | None:
@@ -208,7 +208,7 @@ def ask(lab: Lab, holder: str, up: list[str]) -> Promise:
 
     `up`: the standbys; one of them is asked for its own doctor's word.
     """
-    looked = lab.aws.invoke("Watch", {}).result
+    looked = lab.aws.invoke("Reconciler", {}).result
     (planned,) = lab.verb("plan", node=holder)["addresses"]
     doctor = lab.verb("doctor")
     levels = _doctored(lab, up[0]) if up else {}

@@ -18,7 +18,7 @@ from spec.histories import NoHistoryError, read
 from spec.spinning import ModelError, missing_tools
 from spec.validate import validate
 
-MOVERS = ("Arbitrate", "ArbitrateUrgent", "Watch")
+MOVERS = ("Arbitration", "ArbitrationUrgent", "Reconciler")
 NODES_MAY = ("events", "PutEvents"), ("dynamodb", "GetItem"), ("lambda", "InvokeFunctionUrl")
 _OK = 0
 
@@ -200,7 +200,7 @@ def functions_do_not_fail(story: Story) -> Iterator[str]:
             put.kind_name in API_FAULTS and put.put_at <= at <= story.reconnected_at(put.lifted_at)
             for put in story.facts.puts
         ):
-            lost += error.startswith("Arbitrate:")
+            lost += error.startswith("Arbitration:")
         else:
             yield f"a function failed: {error}"
     if story.facts.end.dead_letters > lost:

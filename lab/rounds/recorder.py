@@ -85,7 +85,7 @@ class Recorder:
     def lines(self, resource: str, since: float) -> tuple[Line, ...]:
         """The arbiter's history of an address, oldest first."""
         payload = {"verb": "history", "cluster": CLUSTER_ID, "limit": _MOST_LINES}
-        answer = self._lab.aws.invoke("Operate", payload).result
+        answer = self._lab.aws.invoke("Api", payload).result
         lines = [_line(line) for line in answer["lines"] if line["resource"] in (resource, "*")]
         return tuple(line for line in reversed(lines) if line.at >= since)
 

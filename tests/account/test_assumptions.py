@@ -63,7 +63,7 @@ def dry_runs_act(account: EmbeddedAccount) -> None:
 
 def no_urls(account: EmbeddedAccount) -> None:
     account.fails = lambda stack, given: (
-        "ArbitrateUrl: not in this region"
+        "ArbitrationUrl: not in this region"
         if stack == account.names.control and given.get("SecondWay") != "none"
         else ""
     )
@@ -84,7 +84,7 @@ def broken_boot(account: EmbeddedAccount) -> None:
 
 
 def denied_moves(account: EmbeddedAccount) -> None:
-    for function in ("Arbitrate*", "Operate", "Watch"):
+    for function in ("Arbitration*", "Api", "Reconciler"):
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
         account.aws.faults.set("error", principal=function, operation="AssociateAddress", **refusal)
 

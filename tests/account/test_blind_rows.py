@@ -104,10 +104,10 @@ def test_eventbridges_times_are_those_of_the_reports_rule(account: EmbeddedAccou
 def test_an_alarm_that_comes_and_one_that_does_not(account: EmbeddedAccount, run: Run) -> None:
     (row,) = notices.alarm(run)
     assert (row.verdict, row.measured) == ("otherwise", "nothing came")
-    name = run.stacks.resources(run.names.control)["WatchAlarm"]
+    name = run.stacks.resources(run.names.control)["ReconcilerAlarm"]
     shown = account.client("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"]
     assert shown[0]["StateValue"] == "ALARM", "it was told to go off"
-    topic = run.stacks.outputs(run.names.control)["NoticesTopicArn"]
+    topic = run.stacks.outputs(run.names.control)["AlertTopicArn"]
     for reason, verdict in (("no datapoints", "otherwise"), (notices.SET_OFF, "as expected")):
         message = json.dumps({"AlarmName": name, "NewStateReason": reason})
         account.client("sns").publish(TopicArn=topic, Message=message)
@@ -158,7 +158,7 @@ def logs(account: EmbeddedAccount, *pages: list[dict[str, Any]]) -> Run:
 
     def answer(operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         assert operation == "FilterLogEvents"
-        assert asked["logGroupName"] == "/aws/lambda/eip-acceptance-arbitrate"
+        assert asked["logGroupName"] == "/aws/lambda/eip-acceptance-arbitration"
         page = given.pop(0) if len(given) > 1 else given[0]
         events = [{"message": json.dumps(line)} for line in page]
         return {"events": events, **({"nextToken": "more"} if len(given) > 1 else {})}

@@ -137,7 +137,7 @@ def test_a_claim_of_an_instance_brings_the_stacks_address_there_and_a_release_le
     claim(classic, "n2", lambda: classic.world.holder() == "n2", "the address is on n2")
     moves = [move for move in classic.aws.journal.moves() if move.public_ip == ip]
     assert {move.operation for move in moves} == {"AssociateAddress"}, "never with nobody"
-    assert {move.principal for move in moves} == {"Arbitrate"}
+    assert {move.principal for move in moves} == {"Arbitration"}
 
 
 @pytest.mark.parametrize(

@@ -85,7 +85,7 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
     assert {move.to_instance for move in aws.journal.moves()[moves:]} <= {
         place.world.nodes[standby].instance_id
     }, "nothing moves back"
-    history = aws.invoke("Operate", {"verb": "history", "cluster": "web"}).result
+    history = aws.invoke("Api", {"verb": "history", "cluster": "web"}).result
     last = next(line for line in history["lines"] if line["resource"] == "eip")
     assert "it is there already" in last["sentence"], history
     time.sleep(MONITOR_SECONDS + 2)

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:
     with real_site() as site:
-        site.aws.invoke("Watch", {})  # a new cluster is listed once the watch has seen it
+        site.aws.invoke("Reconciler", {})  # a new cluster is listed once the watch has seen it
         yield site
 
 
@@ -48,9 +48,9 @@ def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Site) -> 
 def forced(site: Site, target: str) -> dict[str, Any]:
     """The manual invoke's outcome; on a busy machine it may take a second one to get it."""
     order = {"verb": "failover", "cluster": CLUSTER_ID, "target": target, "force": True}
-    answer: dict[str, Any] = site.aws.invoke("Operate", order).result
+    answer: dict[str, Any] = site.aws.invoke("Api", order).result
     while answer["outcome"] == "accepted":
-        answer = site.aws.invoke("Operate", {**order, "request_id": answer["order"]}).result
+        answer = site.aws.invoke("Api", {**order, "request_id": answer["order"]}).result
     return answer
 
 

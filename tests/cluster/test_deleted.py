@@ -22,5 +22,5 @@ def test_the_address_stays_on_the_node_that_was_active() -> None:
         active, began = str(world.holder()), place.aws.journal.now()
         cluster.pcs(active, "resource", "delete", "eip")
         time.sleep(WATCHED_SECONDS)
-        place.aws.invoke("Watch", {})
+        place.aws.invoke("Reconciler", {})
         assert (world.holder(), place.aws.journal.moves(since=began)) == (active, [])

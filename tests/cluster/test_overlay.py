@@ -216,7 +216,7 @@ def test_a_route_that_a_person_changed_is_put_back_by_the_watch(
     _age_the_last_move(overlaid.aws)
 
     def watched() -> bool:
-        overlaid.aws.invoke("Watch", {})
+        overlaid.aws.invoke("Reconciler", {})
         return set(overlaid.world.leads_to("vip").values()) == {active}
 
     overlaid.cluster.wait_until(watched, "the watch puts it back")

@@ -49,13 +49,13 @@ def place() -> Iterator[Place]:
 
 def asked(place: Place, verb: str, **request: str) -> dict[str, Any]:
     answer: dict[str, Any] = place.aws.invoke(
-        "Operate", {"verb": verb, "cluster": CLUSTER_ID, **request}
+        "Api", {"verb": verb, "cluster": CLUSTER_ID, **request}
     ).result
     return answer
 
 
 def not_ready(place: Place) -> int:
-    return int(place.aws.invoke("Watch", {}).result["not_ready"])
+    return int(place.aws.invoke("Reconciler", {}).result["not_ready"])
 
 
 def nodes(place: Place) -> tuple[str, str]:

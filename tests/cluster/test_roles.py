@@ -45,7 +45,7 @@ def place() -> Iterator[Place]:
 def history(place: Place) -> Iterator[None]:
     """Prints the arbiter's history, which pytest shows if the test has failed."""
     yield
-    answer = place.aws.invoke("Operate", {"verb": "history", "cluster": CLUSTER_ID}).result or {}
+    answer = place.aws.invoke("Api", {"verb": "history", "cluster": CLUSTER_ID}).result or {}
     for line in reversed(answer.get("lines", [])):
         print(line["at"], line["sentence"])  # noqa: T201
 
@@ -145,7 +145,7 @@ def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Pla
 def test_a_switchover_takes_the_group_along(place: Place) -> None:
     holder, peer = serving(place)
     order = {"verb": "switchover", "cluster": CLUSTER_ID, "holder": holder, "target": peer}
-    answer = place.aws.invoke("Operate", {**order, "resource": "eip"}).result
+    answer = place.aws.invoke("Api", {**order, "resource": "eip"}).result
     assert answer["outcome"] in ("accepted", "moved"), answer
     await_all_on(place, peer)
     await_no_order(place)
@@ -161,7 +161,7 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     operations.news("db")
     # Refused until the target has told that Pacemaker would promote it without that constraint.
     place.cluster.wait_until(
-        lambda: place.aws.invoke("Operate", order).result["outcome"] in ("accepted", "moved"),
+        lambda: place.aws.invoke("Api", order).result["outcome"] in ("accepted", "moved"),
         f"the order to {peer} is taken",
         SECONDS,
     )

@@ -29,7 +29,7 @@ ROOT = Path(__file__).parents[2]
 REGION = "eu-central-1"
 SAM = ROOT / ".venv-sam/bin/sam"
 MINISTACK = ROOT / ".venv-emulator/bin/ministack"
-UNKNOWN = ("ArbitrateErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
+UNKNOWN = ("ArbitrationErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
 """The emulator knows no alarm on a sum of metrics, and a rule's `Ref` only without its bus."""
 _READY_SECONDS = 30.0
 _SAM_SECONDS = 110.0

@@ -91,7 +91,7 @@ def test_a_failed_first_deployment_is_removed_with_its_table(aws: Emulator) -> N
 
 def test_the_questions_save_the_stacks_name_and_region_and_no_default(aws: Emulator) -> None:
     answers = "\neu-central-1\nme@example.org\n"
-    more = ("--guided", "--parameter-overrides", "WatchMemory=1769")
+    more = ("--guided", "--parameter-overrides", "ReconcilerMemory=1769")
     status, said, _ = make(aws, "deploy", *more, typed=answers, without="AWS_DEFAULT_REGION")
     assert status == 0
     assert said.startswith(f"{IT} is deployed. Next, follow the link in AWS's mail to me@example")
@@ -119,7 +119,7 @@ def test_a_new_default_arrives_and_choices_stay_also_after_sams_own_questions(
         "it had another"
     )
     values = values_of(dict(aws.stack(NAME)))
-    names = ("DriftSeconds", "LogRetentionDays", "WatchMemory", "NotifyEmail")
+    names = ("DriftSeconds", "LogRetentionDays", "ReconcilerMemory", "NotifyEmail")
     assert [values[name] for name in names] == ["20", "7", "1769", ""]
 
 

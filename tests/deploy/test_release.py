@@ -199,24 +199,24 @@ def plain(aws: Emulator) -> str:
 
 
 def test_the_template_deploys_from_a_bucket_without_sam(aws: Emulator, plain: str) -> None:
-    assert "no cluster 'web' is known" in status(aws, aws.outputs(plain)["OperateFunction"])
+    assert "no cluster 'web' is known" in status(aws, aws.outputs(plain)["ApiFunction"])
 
 
 def test_an_update_takes_its_own_code_though_all_parameters_keep_their_values(
     aws: Emulator, plain: str
 ) -> None:
-    (old,) = (aws.home / "stack").glob("operate-*.zip")
-    new = aws.home / "operate-new.zip"
+    (old,) = (aws.home / "stack").glob("api-*.zip")
+    new = aws.home / "api-new.zip"
     shutil.copy(old, new)
     with zipfile.ZipFile(new, "a") as archive:
         archive.writestr("new", "")
-    aws.client("s3").upload_file(str(new), BUCKET, "eip-arbiter/9.9.9/operate-new.zip")
+    aws.client("s3").upload_file(str(new), BUCKET, "eip-arbiter/9.9.9/api-new.zip")
     text = (aws.home / "stack/template.yaml").read_text()
-    text = text.replace(f"{PREFIX}{old.name}", "eip-arbiter/9.9.9/operate-new.zip")
+    text = text.replace(f"{PREFIX}{old.name}", "eip-arbiter/9.9.9/api-new.zip")
     cloudformation = aws.client("cloudformation")
     cloudformation.update_stack(
         StackName=plain,
-        TemplateBody=text.replace(old.name, "operate-new.zip"),
+        TemplateBody=text.replace(old.name, "api-new.zip"),
         Parameters=[
             {"ParameterKey": given["ParameterKey"], "UsePreviousValue": True}
             for given in aws.stack(plain)["Parameters"]
@@ -226,7 +226,7 @@ def test_an_update_takes_its_own_code_though_all_parameters_keep_their_values(
     cloudformation.get_waiter("stack_update_complete").wait(
         StackName=plain, WaiterConfig={"Delay": 1, "MaxAttempts": 100}
     )
-    name = aws.outputs(plain)["OperateFunction"]
+    name = aws.outputs(plain)["ApiFunction"]
     about = aws.client("lambda").get_function_configuration(FunctionName=name)
     assert base64.b64decode(about["CodeSha256"]) == hashlib.sha256(new.read_bytes()).digest()
 

@@ -19,7 +19,7 @@ from lab.embedded.translate import translate
 
 pytestmark = pytest.mark.timeout(180)
 
-FUNCTIONS = ("Arbitrate", "ArbitrateUrgent", "Operate", "Watch", "Widget")
+FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard")
 _SUFFIX_OF_A_LAYER = re.compile(r"[0-9a-f]{10}$")
 
 
@@ -43,7 +43,7 @@ def one(aws: Emulator) -> Emulator:
 def operate(aws: Emulator, stack: str, **request: Any) -> dict[str, Any]:
     """What the deployed function answers."""
     answer = aws.client("lambda").invoke(
-        FunctionName=aws.outputs(stack)["OperateFunction"], Payload=json.dumps(request).encode()
+        FunctionName=aws.outputs(stack)["ApiFunction"], Payload=json.dumps(request).encode()
     )
     decoded = json.loads(answer["Payload"].read())
     assert "FunctionError" not in answer, decoded
@@ -91,12 +91,12 @@ def test_what_is_made_is_there_and_not_only_on_the_list(one: Emulator) -> None:
         if "eip-arbiter.node/" in rule["EventPattern"]
     ]
     (target,) = events.list_targets_by_rule(Rule=reports["Name"], EventBusName="one")["Targets"]
-    assert target["Arn"] == functions[physical["Arbitrate"]]["FunctionArn"]
+    assert target["Arn"] == functions[physical["Arbitration"]]["FunctionArn"]
     assert target["DeadLetterConfig"]["Arn"].endswith(physical["DeadLetters"].rpartition("/")[2])
     assert target["RetryPolicy"] == {"MaximumEventAgeInSeconds": 60, "MaximumRetryAttempts": 2}
     alarms = one.client("cloudwatch").describe_alarms()["MetricAlarms"]
     assert of_a_kind["AWS::CloudWatch::Alarm"] == {alarm["AlarmName"] for alarm in alarms}
-    assert {tuple(alarm["AlarmActions"]) for alarm in alarms} == {(physical["Notices"],)}
+    assert {tuple(alarm["AlarmActions"]) for alarm in alarms} == {(physical["AlertTopic"],)}
     table = one.client("dynamodb").describe_table(TableName=physical["Table"])["Table"]
     assert [key["AttributeName"] for key in table["KeySchema"]] == ["pk", "sk"]
     assert table["DeletionProtectionEnabled"] is True
@@ -128,7 +128,7 @@ def test_a_newer_version_updates_in_place_and_replaces_nothing_that_holds_data(
     assert done.returncode == 0, done.stdout + done.stderr
     assert one.stack("one")["StackStatus"] == "UPDATE_COMPLETE"
     after = one.resources("one")
-    for name in ("Table", "Bus", "DeadLetters", "Notices", *FUNCTIONS):
+    for name in ("Table", "Bus", "DeadLetters", "AlertTopic", *FUNCTIONS):
         assert after[name] == before[name]
     assert core_layers(one).isdisjoint(layers), "the functions run the newer version"
     assert drift_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "40")
@@ -165,7 +165,7 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
     """One resource more, whose name is taken; it comes after the functions were updated."""
     before = one.resources("one")
     text = (one.built / "template.yaml").read_text()
-    taken = "  Taken:\n    Type: AWS::Events::EventBus\n    DependsOn: [Arbitrate, Operate]\n"
+    taken = "  Taken:\n    Type: AWS::Events::EventBus\n    DependsOn: [Arbitration, Api]\n"
     taken += "    Properties: {Name: two}\n"
     broken = text.replace("\nResources:\n", f"\nResources:\n{taken}", 1)
     assert broken != text
@@ -182,7 +182,7 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
     assert "already exists" in failed[2]
     begun = max(i for i, e in enumerate(happened) if e[:2] == ("one", "UPDATE_IN_PROGRESS"))
     half = happened[begun : happened.index(failed)]
-    assert ("Arbitrate", "UPDATE_COMPLETE") in {event[:2] for event in half}, "it was half way"
+    assert ("Arbitration", "UPDATE_COMPLETE") in {event[:2] for event in half}, "it was half way"
     assert one.stack("one")["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE"
     assert one.resources("one") == before
     assert drift_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "40")

@@ -30,7 +30,7 @@ def test_the_command_that_deploys_a_sample_gives_each_parameter_without_default(
     sample: str,
 ) -> None:
     page = (ROOT / "docs/events.md").read_text()
-    command = page.partition(f"--template-file examples/notices/{sample}.yaml")[2].split("```")[0]
+    command = page.partition(f"--template-file examples/alerts/{sample}.yaml")[2].split("```")[0]
     needed = {name for name, p in SAMPLES[sample]["Parameters"].items() if "Default" not in p}
     assert set(re.findall(r"(\w+)=", command)) == needed
     assert "CAPABILITY_IAM" in command

@@ -206,12 +206,12 @@ def test_the_journal_tells_who_moved_what_from_where_to_where(
 ) -> None:
     world.associate("n1")
     since = aws.journal.now()
-    aws.client("ec2", "Arbitrate").associate_address(
+    aws.client("ec2", "Arbitration").associate_address(
         AllocationId=world.addresses["eip"].allocation_id,
         NetworkInterfaceId=world.nodes["n2"].interface_id,
     )
     [move] = aws.journal.moves(since=since, allocation_id=world.addresses["eip"].allocation_id)
-    assert (move.principal, move.operation) == ("Arbitrate", "AssociateAddress")
+    assert (move.principal, move.operation) == ("Arbitration", "AssociateAddress")
     assert move.from_instance == world.nodes["n1"].instance_id
     assert move.to_instance == world.nodes["n2"].instance_id
     assert move.association_id == described(aws, world)["AssociationId"]

@@ -102,7 +102,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 @pytest.fixture
 def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
-    settings = read_settings(aws.functions.get("Operate").spec.environment)
+    settings = read_settings(aws.functions.get("Api").spec.environment)
     looks = client(aws, "ec2", EC2_CONFIG)
     reader = DynamoDbFleetStore(local.dynamodb, settings.table_name)
     ec2 = build_ec2(settings, looks, config=EC2_CONFIG)
@@ -111,12 +111,12 @@ def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
 
 @pytest.fixture
 def board(aws: EmbeddedAws, local: Local) -> Dashboard:
-    environment = aws.functions.get("Widget").spec.environment
+    environment = aws.functions.get("Dashboard").spec.environment
     return Dashboard(
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
         zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
-        api_arn=environment["OPERATE_ARN"],
+        api_arn=environment["API_FUNCTION_ARN"],
     )
 
 
@@ -133,7 +133,7 @@ def moving_routes(
 
     `for_routes` makes the clients for them; `environment` is added to the function's.
     """
-    shipped = aws.functions.get("Arbitrate").spec.environment
+    shipped = aws.functions.get("Arbitration").spec.environment
     ec2 = local.ec2 = client(aws, "ec2", EC2_CONFIG)
 
     def make(config: Config) -> EC2Client:

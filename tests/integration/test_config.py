@@ -17,7 +17,7 @@ from lab.embedded.runtime import Invocation
 @pytest.fixture
 def deployed(aws: EmbeddedAws) -> Mapping[str, str]:
     """The environment that the template gives to a function."""
-    return aws.functions.get("Arbitrate").spec.environment
+    return aws.functions.get("Arbitration").spec.environment
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def test_the_deployed_settings_hold(deployed: Mapping[str, str]) -> None:
     assert settings.policy.drift_grace_ms == 15_000
 
 
-@pytest.mark.parametrize("function", ["Arbitrate", "Operate", "Watch"])
+@pytest.mark.parametrize("function", ["Arbitration", "Api", "Reconciler"])
 def test_a_function_without_its_settings_does_not_start_and_names_each(
     started_with: Any, deployed: Mapping[str, str], function: str
 ) -> None:
@@ -74,4 +74,4 @@ def test_what_is_no_whole_number_of_seconds_is_a_problem(
 def test_the_widget_does_not_start_without_knowing_whom_its_buttons_call(
     started_with: Any, deployed: Mapping[str, str]
 ) -> None:
-    assert "OPERATE_ARN" in started_with("Widget", deployed).error["errorMessage"]
+    assert "API_FUNCTION_ARN" in started_with("Dashboard", deployed).error["errorMessage"]

@@ -19,7 +19,7 @@ from lab.embedded.cloud import EmbeddedAws
 WRITE_UNIT_BYTES = 1024
 
 
-def operations(cluster: Cluster, since: float, principal: str = "Arbitrate") -> dict[str, int]:
+def operations(cluster: Cluster, since: float, principal: str = "Arbitration") -> dict[str, int]:
     return dict(collections.Counter(call.operation for call in cluster.calls(since, principal)))
 
 

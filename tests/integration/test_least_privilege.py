@@ -32,7 +32,7 @@ UNSEEN = {
     "logs:PutLogEvents": "writes what the function prints",
     "sqs:SendMessage": "Lambda sends what failed to the dead-letter queue",
 }
-FUNCTIONS = ("Arbitrate", "ArbitrateUrgent", "Watch", "Operate", "Widget")
+FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard")
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +44,7 @@ def _evaluator() -> None:
 
 def policies(aws: EmbeddedAws, function: str) -> list[Any]:
     """The policies of a function's role, with every reference resolved."""
-    function_role = "Arbitrate" if function == "ArbitrateUrgent" else function
+    function_role = "Arbitration" if function == "ArbitrationUrgent" else function
     role = aws.stack.resources[f"{function_role}Role"].properties
     return [policy["PolicyDocument"] for policy in role["Policies"]]
 
@@ -86,7 +86,7 @@ def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED)
     if service == "events":
         return [put(aws, says="eip-arbiter", kind="Address Moved")]
     if service == "sns":
-        return [Request(action, aws.stack.resources["Notices"].ref)]
+        return [Request(action, aws.stack.resources["AlertTopic"].ref)]
     if operation.startswith("Describe"):
         return [Request(action, "*")]
     kinds = MOVED if operation == "AssociateAddress" else (MOVED[0], MOVED[2])
@@ -98,9 +98,9 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
     cluster.say(cluster.claims("n1", lost=()))
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))
-    aws.invoke("Watch", {})
-    aws.invoke("Widget", {"cluster": cluster.id})
-    assert aws.invoke("Operate", {"verb": "list"}).result["outcome"] == "ok"
+    aws.invoke("Reconciler", {})
+    aws.invoke("Dashboard", {"cluster": cluster.id})
+    assert aws.invoke("Api", {"verb": "list"}).result["outcome"] == "ok"
     for verb, request in (
         ("status", {}),
         ("history", {}),
@@ -159,18 +159,18 @@ def test_every_call_that_was_made_is_allowed_by_the_role_that_made_it(
 
 
 RARE = {
-    ("Arbitrate", "ec2:DisassociateAddress"): "a move that EC2 has failed for a minute",
-    ("Watch", "ec2:DisassociateAddress"): "the same, when no report comes",
-    ("Operate", "ec2:DisassociateAddress"): "the same, after an operator's command",
-    ("Watch", "dynamodb:UpdateItem"): "R031 commits and settles",
-    ("Watch", "sns:Publish"): "a problem that lasts",
+    ("Arbitration", "ec2:DisassociateAddress"): "a move that EC2 has failed for a minute",
+    ("Reconciler", "ec2:DisassociateAddress"): "the same, when no report comes",
+    ("Api", "ec2:DisassociateAddress"): "the same, after an operator's command",
+    ("Reconciler", "dynamodb:UpdateItem"): "R031 commits and settles",
+    ("Reconciler", "sns:Publish"): "a problem that lasts",
 }
 
 
 def test_nothing_is_granted_but_what_is_used(aws: EmbeddedAws, used: dict[str, set[str]]) -> None:
     # The two that run the same code have one role, whose rights the two use between them.
-    of_role = {**used, "Arbitrate": used["Arbitrate"] | used["ArbitrateUrgent"]}
-    for function in ("Arbitrate", "Watch", "Operate", "Widget"):
+    of_role = {**used, "Arbitration": used["Arbitration"] | used["ArbitrationUrgent"]}
+    for function in ("Arbitration", "Reconciler", "Api", "Dashboard"):
         unused = granted(policies(aws, function)) - of_role[function] - UNSEEN.keys()
         assert unused <= {action for who, action in RARE if who == function}, function
 
@@ -199,7 +199,7 @@ def test_a_call_to_anything_else_is_denied_to_every_function(aws: EmbeddedAws) -
 def test_an_address_that_is_not_tagged_is_denied_even_beside_tagged_ones(
     aws: EmbeddedAws,
 ) -> None:
-    own = policies(aws, "Arbitrate")
+    own = policies(aws, "Arbitration")
     for untagged in range(len(MOVED)):
         asked = [
             (own, replace(request, context={} if number == untagged else TAGGED))
@@ -214,7 +214,7 @@ def test_an_address_of_another_stack_is_denied(aws: EmbeddedAws) -> None:
     asked = [
         (policies(aws, function), Request(action, MOVED[0], {**TAGGED, STACK_TAG: stack}))
         for stack in (aws.site.name, "other")
-        for function in ("Arbitrate", "Watch", "Operate")
+        for function in ("Arbitration", "Reconciler", "Api")
         for action in ("ec2:AssociateAddress", "ec2:DisassociateAddress")
     ]
     assert evaluate(asked) == ["Allowed"] * 6 + ["ImplicitlyDenied"] * 6
@@ -250,13 +250,13 @@ class TestWhoMayDoEverything:
         report = put(aws, says=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
         notice = put(aws, says="eip-arbiter", kind="Address Moved")
         asked = [(node_policy(aws), self.at_the_bus(aws, report))]
-        for function in ("Arbitrate", "Watch", "Operate"):
+        for function in ("Arbitration", "Reconciler", "Api"):
             role = aws.stack.resources[function].properties["Role"]
             asked.append((policies(aws, function), self.at_the_bus(aws, notice, role)))
         assert evaluate(asked) == ["Allowed"] * 4
 
     def test_may_call_the_url_which_is_a_documented_limit(self, aws: EmbeddedAws) -> None:
-        function = aws.functions.get("ArbitrateUrgent").spec.arn
+        function = aws.functions.get("ArbitrationUrgent").spec.arn
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         request = Request("lambda:InvokeFunctionUrl", function, signed)
         assert evaluate([(self.WIDE, request)]) == ["Allowed"]
@@ -274,7 +274,7 @@ class TestANode:
         assert evaluate([(node_policy(aws), r) for r in (own, read)]) == ["Allowed"] * 2
 
     def test_may_call_the_arbiter_by_its_url_and_by_nothing_else(self, aws: EmbeddedAws) -> None:
-        function = aws.functions.get("ArbitrateUrgent").spec.arn
+        function = aws.functions.get("ArbitrationUrgent").spec.arn
         me = {"ec2:SourceInstanceARN": f"{EC2}:instance/{self.ME}"}
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         by_url = {"lambda:InvokedViaFunctionUrl": "true"}
@@ -318,7 +318,7 @@ class TestANode:
             Request("dynamodb:Query", table(aws)),
             Request("ec2:DescribeAddresses", "*"),
             *(Request("ec2:AssociateAddress", resource, TAGGED) for resource in MOVED),
-            Request("lambda:InvokeFunction", aws.functions.get("Operate").spec.arn),
+            Request("lambda:InvokeFunction", aws.functions.get("Api").spec.arn),
         ]
         answers = evaluate([(node_policy(aws), request) for request in denied])
         assert [r for r, a in zip(denied, answers, strict=True) if a == "Allowed"] == []
@@ -330,11 +330,11 @@ def test_an_operator_may_invoke_the_two_functions_for_people_only(aws: EmbeddedA
     asked = [(own, Request("lambda:InvokeFunction", arn)) for arn in arns.values()]
     allowed = [answer == "Allowed" for answer in evaluate(asked)]
     assert dict(zip(arns, allowed, strict=True)) == {
-        "Arbitrate": False,
-        "ArbitrateUrgent": False,
-        "Watch": False,
-        "Operate": True,
-        "Widget": True,
+        "Arbitration": False,
+        "ArbitrationUrgent": False,
+        "Reconciler": False,
+        "Api": True,
+        "Dashboard": True,
     }
 
 

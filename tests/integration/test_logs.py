@@ -70,7 +70,7 @@ def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_fa
 ) -> None:
     """Lambda takes the level of no other line."""
     cluster.settle_on_n1()
-    aws.faults.set("throttle", principal="Arbitrate", operation="AssociateAddress")
+    aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
     cluster.say(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
     older = replace(claim, incarnation=0)

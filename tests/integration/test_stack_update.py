@@ -60,7 +60,7 @@ def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
     released(cluster)
     since = aws.journal.now()
     held = aws.faults.set(
-        "slow", principal="Arbitrate", operation="AssociateAddress", seconds=30, times=1
+        "slow", principal="Arbitration", operation="AssociateAddress", seconds=30, times=1
     )
     first = cluster.put(cluster.claims("n2", lost=()))
     eventually(lambda: held.hits == 1, "the call to EC2 is held back")
@@ -91,7 +91,7 @@ def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
     ]
     assert cluster.granted_terms() == [1, 2]
     assert before <= cluster.table().keys()
-    assert aws.functions.get("Arbitrate").spec.environment["DRIFT_SECONDS"] == "40"
+    assert aws.functions.get("Arbitration").spec.environment["DRIFT_SECONDS"] == "40"
     assert cluster.say(cluster.runs("n2")).error is None, "by the new version"
 
 
@@ -133,7 +133,7 @@ def test_an_environment_of_the_old_version_takes_nothing_new(
 ) -> None:
     cluster.settle_on_n1()
     cluster.say(cluster.runs("n1"))
-    old = aws.functions.get("Arbitrate").environments()
+    old = aws.functions.get("Arbitration").environments()
     assert old
     update(DriftSeconds="30")
     assert cluster.say(cluster.runs("n1")).cold

@@ -35,7 +35,7 @@ def op(at: float, node: str, action: str, rc: int | None = None) -> Operation:
 
 
 def move(at: float, source: str, target: str, **more: Any) -> Move:
-    facts = {"operation": "AssociateAddress", "principal": "Arbitrate", **more}
+    facts = {"operation": "AssociateAddress", "principal": "Arbitration", **more}
     return Move(at=BEGAN + at, source=source, target=target, **facts)
 
 
@@ -72,7 +72,7 @@ def calm(*puts: Put, nodes: Sequence[str] = ("n1", "n2"), **more: Any) -> Facts:
         lines=(),
         heard=(),
         function_errors=(),
-        calls=frozenset({("n1", "events:PutEvents"), ("Arbitrate", "ec2:AssociateAddress")}),
+        calls=frozenset({("n1", "events:PutEvents"), ("Arbitration", "ec2:AssociateAddress")}),
         mark_before=1.0,
         mark_after=1.0,
         end=end("n1", 4),
@@ -158,7 +158,7 @@ GOOD = {
     "AWS is away": calm(put("aws_away", "", 0, 8)),
     "a lab that stood still": calm(
         put("partition", "n1", 0, 8),
-        function_errors=((BEGAN + 4, "Arbitrate: DynamoDB did not answer"),),
+        function_errors=((BEGAN + 4, "Arbitration: DynamoDB did not answer"),),
         stalls=((BEGAN + 1, BEGAN + 4),),
         end=end("n1", 4, dead_letters=1),
     ),
@@ -189,7 +189,7 @@ GOOD = {
     "a start that began as the nodes joined": healed(4.0),
     "a start that nobody could refuse before": healed(1.0, put("aws_refused", "n2", 0, 4)),
     "services that fail fail functions": calm(
-        put("aws_errors", "", 0, 8), function_errors=((BEGAN + 2, "Arbitrate: no"),)
+        put("aws_errors", "", 0, 8), function_errors=((BEGAN + 2, "Arbitration: no"),)
     ),
 }
 TWICE = "one_copy_of_the_service"
@@ -403,13 +403,13 @@ BAD = {
     ),
     "a function that fails while all services are well": (
         "functions_do_not_fail",
-        calm(put("partition", "n1", 0, 8), function_errors=((BEGAN + 2, "Arbitrate: no"),)),
+        calm(put("partition", "n1", 0, 8), function_errors=((BEGAN + 2, "Arbitration: no"),)),
     ),
     "a function that fails long after the lab stood still": (
         "functions_do_not_fail",
         calm(
             put("partition", "n1", 0, 8),
-            function_errors=((BEGAN + 9, "Arbitrate: no"),),
+            function_errors=((BEGAN + 9, "Arbitration: no"),),
             stalls=((BEGAN + 1, BEGAN + 3),),
         ),
     ),

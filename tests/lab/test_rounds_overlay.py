@@ -24,7 +24,7 @@ INSTANCES = {"eni-1": "i-1", "eni-2": "i-2"}
 
 
 def route(at: float, table: str, to: str, destination: str = "10.99.0.10/32") -> Reroute:
-    return Reroute(at, at, "Arbitrate", "ReplaceRoute", table, destination, "", to)
+    return Reroute(at, at, "Arbitration", "ReplaceRoute", table, destination, "", to)
 
 
 BEGIN = [route(0, "rtb-1", "eni-1"), route(1, "rtb-2", "eni-1")]
@@ -72,7 +72,7 @@ OF_ROUTES = [name for name, kind in KINDS.items() if kind.of_routes]
 def test_a_fault_of_routes_is_real_and_ends(lab: Lab, kind: str) -> None:
     with INJECTIONS[kind](lab, "") as proof:
         assert proof() == ""
-    ec2, overlay = lab.aws.client("ec2", "Arbitrate"), lab.world.overlays["vip"]
+    ec2, overlay = lab.aws.client("ec2", "Arbitration"), lab.world.overlays["vip"]
     ec2.describe_route_tables()
     for node in ("n2", "n1"):
         for table in overlay.tables:

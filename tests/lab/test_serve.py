@@ -47,7 +47,7 @@ def ask(
 
 
 def order(server: WidgetServer) -> dict[str, str]:
-    arn = server.aws.functions.get("Operate").spec.arn
+    arn = server.aws.functions.get("Api").spec.arn
     return {"endpoint": arn, "payload": '{"verb": "status", "cluster": "web"}'}
 
 

@@ -41,6 +41,6 @@ def test_calls_of_5_and_10_s_among_the_others_end_in_service_too(tmp_path: Path)
     with simulated_site(tmp_path) as site:
         site.aws.times = SCATTERED
         outcomes = tell(site, SCENES[:2], outage_seconds=0, quiet=True)
-        calls = site.aws.journal.calls(principal="Arbitrate*")
+        calls = site.aws.journal.calls(principal="Arbitration*")
         assert max(call.seconds for call in calls) >= 5
     assert all(each.started_seconds for each in outcomes)

@@ -29,7 +29,7 @@ Probe = Callable[..., Invocation]
 @pytest.fixture(scope="module")
 def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
     folder = tmp_path_factory.mktemp("probe")
-    parameters = {"Targets": "127.0.0.1:1", "NoticesTopicArn": TOPIC, "TableName": TABLE}
+    parameters = {"Targets": "127.0.0.1:1", "AlertTopicArn": TOPIC, "TableName": TABLE}
     with EmbeddedAws(
         TEMPLATE, work_dir=folder, parameters=parameters, stack_name="probe", minute_seconds=0
     ) as made:
@@ -186,7 +186,7 @@ def test_it_may_write_its_log_and_one_item_of_the_table_that_it_was_given(
 )  # fmt: skip
 def test_a_target_that_is_none_is_refused_at_deployment(targets: str) -> None:
     with pytest.raises(TemplateError, match="Targets"):
-        translate(TEMPLATE, {"Targets": targets, "NoticesTopicArn": TOPIC})
+        translate(TEMPLATE, {"Targets": targets, "AlertTopicArn": TOPIC})
 
 
 def test_a_port_beyond_all_ports_is_refused_by_name_at_the_start(probe: Probe) -> None:

@@ -15,7 +15,7 @@ from lab.embedded.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[2]
 SAMPLES = {
-    name: yaml_parse((ROOT / f"examples/notices/{name}.yaml").read_text())
+    name: yaml_parse((ROOT / f"examples/alerts/{name}.yaml").read_text())
     for name in ("chat", "pager")
 }
 GIVEN = {

@@ -109,7 +109,7 @@ class Cluster:
         """The operator's manual invoke; gives what the function answered, without waiting."""
         if verb in ("failover", "switchover"):
             request.setdefault("wait_seconds", 0)
-        answer = self.aws.invoke("Operate", {"verb": verb, "cluster": self.id, **request}).result
+        answer = self.aws.invoke("Api", {"verb": verb, "cluster": self.id, **request}).result
         assert isinstance(answer, dict)
         return answer
 
@@ -172,6 +172,6 @@ class Cluster:
         allocation_id = self.world.addresses["eip"].allocation_id
         return self.aws.journal.moves(since=since, allocation_id=allocation_id)
 
-    def calls(self, since: float, principal: str = "Arbitrate") -> list[Call]:
+    def calls(self, since: float, principal: str = "Arbitration") -> list[Call]:
         """The AWS calls of a function, or of this process's arbiter (`local`)."""
         return self.aws.journal.calls(since=since, principal=principal)

@@ -65,7 +65,7 @@ def board(clusters: Clusters) -> Dashboard:
         reader=clusters,
         zones=clusters,
         checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
-        api_arn=f"{ARN}-Operate",
+        api_arn=f"{ARN}-Api",
     )
 
 

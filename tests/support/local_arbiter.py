@@ -135,7 +135,7 @@ class Local:
         self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG)
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
         self.calls = Calls(dynamodb, ec2)
-        environment = aws.functions.get("Arbitrate").spec.environment
+        environment = aws.functions.get("Arbitration").spec.environment
         self.settings = read_settings(environment)
         assembled = build_arbiter(
             environment,
@@ -148,13 +148,13 @@ class Local:
         self._arbiter = replace(assembled, notifier=Silent(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
             name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
-            for name in ("Arbitrate", "Operate", "Watch")
+            for name in ("Arbitration", "Api", "Reconciler")
         }
 
     @property
     def arbiter(self) -> Arbiter:
         """Return the arbiter of an invocation that starts now, with the template's time limit."""
-        return self._arbiter.for_invocation(self.timeouts_ms["Arbitrate"])
+        return self._arbiter.for_invocation(self.timeouts_ms["Arbitration"])
 
     @arbiter.setter
     def arbiter(self, arbiter: Arbiter) -> None:
@@ -173,7 +173,7 @@ class Local:
         """An operator's request comes in."""
         self.wait(0.1)
         reader = DynamoDbFleetStore(self.dynamodb, self.settings.table_name)
-        arbiter = self._arbiter.for_invocation(self.timeouts_ms["Operate"])
+        arbiter = self._arbiter.for_invocation(self.timeouts_ms["Api"])
         verbs = Inspection(arbiter, reader, Ec2(self.ec2)).verbs()
         return operate(arbiter, payload, invocation_id, verbs)
 

@@ -86,7 +86,7 @@ class Watched:
 
     def look(self, after_seconds: float = 60) -> dict[str, int]:
         self.local.wait(after_seconds)
-        context = FakeLambdaContext(self.local.timeouts_ms["Watch"])
+        context = FakeLambdaContext(self.local.timeouts_ms["Reconciler"])
         return ReconcilerHandler(self.watch)({}, context)
 
     def calm(self, **of_n2: Any) -> None:

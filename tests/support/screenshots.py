@@ -49,10 +49,10 @@ def show(
 ) -> None:
     """Has the browser show a page of the dashboard as the local demo does."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
-    widget = cleaned(board(clusters).render(event, f"{ARN}-Widget"))
+    widget = cleaned(board(clusters).render(event, f"{ARN}-Dashboard"))
     visit = Visit("a-token", dark=theme == "dark")
     file = folder / "page.html"
-    file.write_text(dashboard(widget, f"{ARN}-Widget", visit, playground, "a-nonce"))
+    file.write_text(dashboard(widget, f"{ARN}-Dashboard", visit, playground, "a-nonce"))
     width, height = size
     metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)

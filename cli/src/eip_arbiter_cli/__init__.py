@@ -1,4 +1,4 @@
-"""The operator's command `eip-arbiter`: a thin client of the control plane's `operate` function.
+"""The operator's command `eip-arbiter`: a thin client of the control plane's API function.
 
 Nothing is decided here. Each command sends one request and shows the answer; the arbiter checks
 every request itself.

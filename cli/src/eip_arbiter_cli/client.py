@@ -1,4 +1,4 @@
-"""Finds the stack and asks its `operate` function; every way to fail becomes one sentence."""
+"""Finds the stack and asks its API function; every way to fail becomes one sentence."""
 
 from __future__ import annotations
 
@@ -164,9 +164,9 @@ class ControlPlane:
         outputs, self.found_name = _outputs_of(found[0]), str(found[0]["StackName"])
         given = found[0].get("Parameters", [])
         self.parameters = {each["ParameterKey"]: each["ParameterValue"] for each in given}
-        if "OperateFunction" not in outputs:
+        if "ApiFunction" not in outputs:
             raise CommandError(
-                f"stack {name} has no output OperateFunction: it is not EIP Arbiter's, or still "
+                f"stack {name} has no output ApiFunction: it is not EIP Arbiter's, or still "
                 "being created",
                 Exit.USAGE,
             )
@@ -188,7 +188,7 @@ class ControlPlane:
         """The only stack that looks like ours, whatever its name."""
         pages = client.get_paginator("describe_stacks").paginate()
         stacks = told(lambda: [stack for page in pages for stack in page["Stacks"]])
-        ours = [s for s in stacks if {"OperateFunction", "NodePolicyArn"} <= set(_outputs_of(s))]
+        ours = [s for s in stacks if {"ApiFunction", "NodePolicyArn"} <= set(_outputs_of(s))]
         if len(ours) == 1:
             return ours
         where = client.meta.region_name
@@ -242,7 +242,7 @@ class ControlPlane:
         return f"no cluster {unknown!r}; there {are}: {named(known)}" if known["clusters"] else None
 
     def _invoke(self, verb: str, payload: Mapping[str, Any]) -> dict[str, Any]:
-        function = self.outputs["OperateFunction"]
+        function = self.outputs["ApiFunction"]
         client = self.client("lambda")
         lost = Exit.UNREACHABLE if verb in READS else Exit.UNKNOWN
         response = told(

@@ -23,14 +23,14 @@ output "operator_policy_arn" {
   value       = aws_cloudformation_stack.arbiter.outputs["OperatorPolicyArn"]
 }
 
-output "operate_function" {
+output "api_function" {
   description = "The function that takes the operator's verbs."
-  value       = aws_cloudformation_stack.arbiter.outputs["OperateFunction"]
+  value       = aws_cloudformation_stack.arbiter.outputs["ApiFunction"]
 }
 
-output "notices_topic_arn" {
+output "alert_topic_arn" {
   description = "The SNS topic of all events and alarms."
-  value       = aws_cloudformation_stack.arbiter.outputs["NoticesTopicArn"]
+  value       = aws_cloudformation_stack.arbiter.outputs["AlertTopicArn"]
 }
 
 output "dashboard_url" {

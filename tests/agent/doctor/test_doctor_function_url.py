@@ -31,7 +31,7 @@ def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring
     [
         ("stale", "ok", ""),
         ("doubled", "ok", ""),
-        ("not_tagged", "warning", "check the arbitrate function's log"),
+        ("not_tagged", "warning", "check the arbitration function's log"),
         ("too_many", "warning", "run doctor again"),
     ],
 )

@@ -94,7 +94,7 @@ Resources:
               detail-type: [Node Report]
             DeadLetterConfig: {Arn: !GetAtt Failed.Arn}
             RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 2}
-        ArbitrateUrgent:
+        ArbitrationUrgent:
           Type: EventBridgeRule
           Properties:
             Pattern:

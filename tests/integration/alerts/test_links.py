@@ -40,7 +40,7 @@ def test_each_text_leads_to_the_dashboard_and_to_a_section_and_nowhere_else(
     assert alarms
     for text in alarms:
         assert len(at_its_longest(text)) <= 1024, "CloudWatch's limit"
-    variables = made["Watch"].properties["Environment"]["Variables"]
+    variables = made["Reconciler"].properties["Environment"]["Variables"]
     settings = read_settings({name: str(value) for name, value in variables.items()})
     # The queue's URL is an argument of a command.
     texts = [re.sub(r"--queue-url \S+", "", text) for text in alarms]

@@ -119,9 +119,9 @@ class TestWithoutEc2:
         cluster.settle_on_n1()
         cluster.say(cluster.runs("n1"))
         cluster.say(cluster.stands_by("n2"))
-        aws.faults.set("blackhole", principal="Operate", operation=operation)
+        aws.faults.set("blackhole", principal="Api", operation=operation)
         since = aws.journal.now()
-        invocation = aws.invoke("Operate", {"verb": "doctor", "cluster": cluster.id})
+        invocation = aws.invoke("Api", {"verb": "doctor", "cluster": cluster.id})
         assert aws.journal.now() - since < 9
         answer = invocation.result
         assert answer["outcome"] == "problems"
@@ -149,7 +149,7 @@ class TestWithoutEc2:
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
         call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
-        seconds = cluster.aws.stack.resources["Operate"].properties["Timeout"]
+        seconds = cluster.aws.stack.resources["Api"].properties["Timeout"]
         assert 1000 * int(seconds) > ASKING_MS + 2 * call_ms, "a dry run by each name"
         self.well(cluster)
         times = iter((0,))

@@ -33,7 +33,7 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
     cluster.settle_on_n1()
     cluster.say(cluster.runs("n1", for_ms=0))
     cluster.say(cluster.stands_by("n2"))
-    cluster.aws.invoke("Watch", {})
+    cluster.aws.invoke("Reconciler", {})
     for request, answer in zip(requests, answers, strict=True):
         verb = request["verb"]
         if "cluster" in request:
@@ -42,9 +42,9 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
             cluster.say(cluster.stands_by(str(cluster.holder)))
             for report in (cluster.keeps_claiming, cluster.runs) if verb != "move" else ():
                 cluster.say(report("n2", lost=()))
-        said = cluster.aws.invoke("Operate", request).result
+        said = cluster.aws.invoke("Api", request).result
         if said["outcome"] == "unknown":  # a busy machine's table answered too late: ask once more
-            said = cluster.aws.invoke("Operate", request).result
+            said = cluster.aws.invoke("Api", request).result
         assert shape(said) == shape(answer), verb
         assert said["outcome"], verb
         assert said["sentence"], verb

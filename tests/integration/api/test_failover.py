@@ -45,7 +45,7 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
         cluster.say(cluster.stands_by("n1"))
     if payload["verb"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
-    invocation = cluster.aws.invoke("Operate", payload)
+    invocation = cluster.aws.invoke("Api", payload)
     answer = invocation.result
     if payload["verb"] == "leave":  # understood, but these nodes need the arbiter
         assert "sudo eip-agent setup --leave" in answer["sentence"]
@@ -81,7 +81,7 @@ def test_refuses_what_there_is_not(
     cluster.settle_on_n1()
     before, since = cluster.item(), aws.journal.now()
     request = {"verb": "failover", "cluster": cluster.id} | request_of
-    invocation = cluster.aws.invoke("Operate", request)
+    invocation = cluster.aws.invoke("Api", request)
     expected = why.format(ip=cluster.public_ip, cluster=cluster.id)
     assert refused(invocation.result) == expected
     assert [line["message"] for line in lines(invocation, "WARNING")] == [expected]

@@ -46,7 +46,7 @@ def settled(cluster: Cluster) -> Cluster:
 
 
 def listed(cluster: Cluster, **request: Any) -> dict[str, Any]:
-    invocation = cluster.aws.invoke("Operate", {"verb": "list", **request})
+    invocation = cluster.aws.invoke("Api", {"verb": "list", **request})
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, dict)
     return invocation.result

@@ -49,7 +49,7 @@ class TestHistory:
         since = aws.journal.now()
         answer = cluster.operate("history", limit=1)
         assert [line["term"] for line in answer["lines"]] == [2]
-        made = [call.operation for call in cluster.calls(since, "Operate")]
+        made = [call.operation for call in cluster.calls(since, "Api")]
         assert made == ["GetItem", "Query"]
 
     def test_of_an_unknown_cluster_is_refused(self, inspection: Inspection) -> None:

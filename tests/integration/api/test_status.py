@@ -33,7 +33,7 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     assert (n1["resources"], n2["resources"]) == ({"eip": "started"}, {"eip": "stopped"})
     assert n1["report"] == f"1.{cluster.seqs['n1']}"
     assert 0 <= n1["report_age_ms"] < 60_000
-    assert [call.operation for call in cluster.calls(since, "Operate")] == ["GetItem"] * 2
+    assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 2
     assert cluster.table() == before
 
 

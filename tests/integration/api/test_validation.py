@@ -154,7 +154,7 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
 def test_all_that_is_wrong_with_a_request_is_said_at_once(
     aws: EmbeddedAws, payload: dict[str, Any], problems: list[str]
 ) -> None:
-    assert refused(aws.invoke("Operate", payload).result).split("; ") == problems
+    assert refused(aws.invoke("Api", payload).result).split("; ") == problems
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_all_that_is_wrong_with_a_request_is_said_at_once(
 def test_an_unknown_verb_is_repeated_with_the_known_ones(
     aws: EmbeddedAws, payload: Any, what: str
 ) -> None:
-    reason = refused(aws.invoke("Operate", payload).result)
+    reason = refused(aws.invoke("Api", payload).result)
     assert reason == f"the verb is {what}: it is one of {VERBS}"
 
 

@@ -22,7 +22,7 @@ def test_without_its_table_a_report_fails_and_is_a_dead_letter(
     cluster.settle_on_n1()
     cluster.say(cluster.report("n1", cause="release"))
     before, since = cluster.item(), aws.journal.now()
-    aws.faults.set(mode, principal="Arbitrate", service="dynamodb")
+    aws.faults.set(mode, principal="Arbitration", service="dynamodb")
     event = cluster.put(cluster.claims("n2", lost=()))
     (tried,) = cluster.invocations.of_event(event, count=1)
     assert tried.error
@@ -57,7 +57,7 @@ def test_a_node_that_could_not_be_looked_up_is_registered_by_a_report_after_the_
 def test_a_report_whose_node_could_not_be_looked_up_goes_to_the_dead_letters(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
-    aws.faults.set("throttle", principal="Arbitrate", operation="DescribeInstances")
+    aws.faults.set("throttle", principal="Arbitration", operation="DescribeInstances")
     event = cluster.put(cluster.claims("n1", lost=()))
     (first,) = cluster.invocations.of_event(event, count=1)
     assert first.error is not None
@@ -66,7 +66,7 @@ def test_a_report_whose_node_could_not_be_looked_up_goes_to_the_dead_letters(
 
 def test_an_operator_is_told_that_the_table_is_away(aws: EmbeddedAws, cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    fault = aws.faults.set("throttle", principal="Operate", service="dynamodb")
+    fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
     reason = refused(cluster.operate("failover", target="n2"))
     assert "nothing was done, the state cannot be read" in reason
     assert "ThrottlingException" in reason

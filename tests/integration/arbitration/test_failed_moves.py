@@ -65,8 +65,8 @@ def test_ec2_is_silent_and_the_function_lives_to_say_that_nothing_was_moved(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
-    aws.faults.set("slow", principal="Arbitrate", service="dynamodb", seconds=0.5, times=2)
-    aws.faults.set("blackhole", principal="Arbitrate", service="ec2", operation="A*")
+    aws.faults.set("slow", principal="Arbitration", service="dynamodb", seconds=0.5, times=2)
+    aws.faults.set("blackhole", principal="Arbitration", service="ec2", operation="A*")
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
     heard = cluster.say(cluster.claims("n2", lost=()))
     assert heard.error is None
@@ -126,7 +126,7 @@ def test_a_move_that_ec2_refuses_is_told_counted_and_left_for_later(
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    refused = at_ec2("error", principal="Arbitrate", code="UnauthorizedOperation", status=403)
+    refused = at_ec2("error", principal="Arbitration", code="UnauthorizedOperation", status=403)
     cluster.say(cluster.report("n1", cause="release"))
     granted = cluster.say(cluster.claims("n2", lost=()))
     assert granted.error is None

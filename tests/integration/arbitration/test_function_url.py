@@ -73,7 +73,7 @@ def test_the_node_waits_for_the_answer_as_long_as_the_function_may_wait_for_ec2(
     cluster: Cluster,
 ) -> None:
     assert (
-        int(cluster.aws.stack.resources["ArbitrateUrgent"].properties["Timeout"])
+        int(cluster.aws.stack.resources["ArbitrationUrgent"].properties["Timeout"])
         == FUNCTION_SECONDS
     )
     cluster.settle_on_n1()
@@ -142,6 +142,6 @@ def test_an_instance_of_another_account_is_nobody(cluster: Cluster) -> None:
         },
         "body": "{}",
     }
-    answer = cluster.aws.invoke("Arbitrate", event).result
+    answer = cluster.aws.invoke("Arbitration", event).result
     assert (answer["statusCode"], "identity" in answer["body"]) == (400, True)
     assert cluster.snapshot.nodes[report.instance_id].report.seq < 900  # type: ignore[union-attr]

@@ -42,7 +42,7 @@ def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
     assert [invocation.error for invocation in heard] == [None, None]
     assert cluster.world.holder() == cluster.holder == "n2"
     assert (cluster.address.rule, cluster.address.term) == ("R060", 2)
-    assert [call.operation for call in cluster.calls(since, "ArbitrateUrgent")].count(
+    assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")].count(
         "AssociateAddress"
     ) == 1
     (line,) = cluster.history("grant")[1:]
@@ -54,7 +54,7 @@ def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Clust
     cluster.settle_on_n1()
     cluster.say(cluster.keeps_claiming("n2"))
     aws.faults.set(
-        "error", service="dynamodb", principal="ArbitrateUrgent", operation="GetItem", times=2 * 2
+        "error", service="dynamodb", principal="ArbitrationUrgent", operation="GetItem", times=2 * 2
     )
     instance = cluster.instance("n1")
     aws.set_instance_state(instance, "stopping")
@@ -104,7 +104,7 @@ def test_an_instance_that_no_cluster_knows_costs_one_read_and_changes_nothing(
     before, since = cluster.table(), aws.journal.now()
     stopping, stopped = ec2_says(cluster, "n1", "stopping", "stopped")
     assert (stopping.error, stopping.logs, stopped.error, stopped.logs) == (None, (), None, ())
-    assert [call.operation for call in cluster.calls(since, "ArbitrateUrgent")] == [
+    assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")] == [
         "GetItem",
         "GetItem",
     ]

@@ -98,7 +98,7 @@ class TestWhenTheBusIsAway:
         self, aws: EmbeddedAws, cluster: Cluster, bus: list[Event]
     ) -> None:
         cluster.settle_on_n1()
-        aws.faults.set("throttle", principal="Arbitrate", operation="PutEvents")
+        aws.faults.set("throttle", principal="Arbitration", operation="PutEvents")
         cluster.say(cluster.report("n1", cause="release"))
         granted = cluster.say(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
@@ -117,7 +117,7 @@ class TestWhenTheBusIsAway:
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
-        aws.faults.set("blackhole", principal="Arbitrate", operation="PutEvents")
+        aws.faults.set("blackhole", principal="Arbitration", operation="PutEvents")
         cluster.say(cluster.report("n1", cause="release"))
         granted = cluster.say(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")

@@ -270,7 +270,7 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
 
 def long_running(local: Local) -> Arbiter:
     """Return an arbiter that, like that of the per-minute check, can outlast a move's deadline."""
-    return local.arbiter.for_invocation(local.timeouts_ms["Watch"])
+    return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
 class TestACallThatEndsAfterANewerGrantIsSettled:

@@ -85,7 +85,7 @@ def test_every_rejected_sample_changes_nothing(calm: Cluster, path: Path) -> Non
     sample = as_ours(calm, path)
     event = sample["event"] | {"id": f"sample {path.stem}"}
     # As EventBridge delivers it: it would not carry all of these itself.
-    calm.aws.functions.invoke_async("Arbitrate", json.dumps(event).encode())
+    calm.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
     (invocation,) = calm.invocations.of_event(event["id"])
     assert_rejected(invocation, sample["reason"])
 
@@ -94,7 +94,7 @@ def test_every_rejected_sample_changes_nothing(calm: Cluster, path: Path) -> Non
 def test_every_accepted_sample_is_taken_in(new_cluster: Callable[[], Cluster], path: Path) -> None:
     cluster = new_cluster()
     event = as_ours(cluster, path) | {"id": f"sample {path.stem}"}
-    cluster.aws.functions.invoke_async("Arbitrate", json.dumps(event).encode())
+    cluster.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
     (invocation,) = cluster.invocations.of_event(event["id"])
     assert invocation.error is None
     assert "RejectedReports" not in [name for name, *_ in metrics(invocation)]
@@ -195,7 +195,7 @@ def test_an_instance_that_ec2_does_not_know_is_rejected(calm: Cluster) -> None:
     unknown = json.dumps(event | {"id": "unknown"}).replace(
         event["detail"]["instance_id"], "i-0123456789abcdef0"
     )
-    calm.aws.functions.invoke_async("Arbitrate", unknown.encode())
+    calm.aws.functions.invoke_async("Arbitration", unknown.encode())
     assert_rejected(calm.invocations.of_event("unknown")[0], "not_tagged")
 
 
@@ -203,7 +203,7 @@ def test_an_instance_that_ec2_does_not_know_is_rejected(calm: Cluster) -> None:
 def test_what_is_no_event_at_all_is_rejected(calm: Cluster) -> None:
     payloads: tuple[Any, ...] = ([], "text", 7, None)
     for payload in payloads:
-        assert_rejected(calm.aws.invoke("Arbitrate", payload), "malformed")
+        assert_rejected(calm.aws.invoke("Arbitration", payload), "malformed")
 
 
 @pytest.mark.parametrize(
@@ -220,12 +220,12 @@ def test_what_is_no_event_at_all_is_rejected(calm: Cluster) -> None:
 @pytest.mark.usefixtures("untouched")
 def test_a_malformed_instance_state_event_is_rejected(calm: Cluster, detail: Any) -> None:
     event = {"source": "aws.ec2", "detail": detail}
-    assert_rejected(calm.aws.invoke("Arbitrate", event), "malformed")
+    assert_rejected(calm.aws.invoke("Arbitration", event), "malformed")
 
 
 def test_a_node_says_in_its_log_line_nothing_but_printable_text(calm: Cluster) -> None:
     sample = as_ours(calm, ROOT / "events/rejected/node-name-with-control-character.json")
-    invocation = calm.aws.invoke("Arbitrate", sample["event"])
+    invocation = calm.aws.invoke("Arbitration", sample["event"])
     assert all(line.text.isprintable() for line in invocation.logs)
 
 

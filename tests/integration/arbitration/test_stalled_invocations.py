@@ -23,7 +23,7 @@ def test_an_invocation_that_was_held_up_does_not_call_ec2_too_late_to_finish(
         local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000 + 0.001
     )
     # The per-minute check has time to spare, so only the move's deadline limits its call.
-    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
     replace(arbiter, store=stalls).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert local.told.of("count") == ["MoveFailed"]
@@ -39,7 +39,7 @@ def test_an_invocation_that_was_held_up_a_little_moves(cluster: Cluster, local: 
     policy = local.arbiter.policy
     stalls = StallsAfterTheGrant(local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000)
     # The per-minute check has time to spare, so only the move's deadline limits its call.
-    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Watch"])
+    arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
     replace(arbiter, store=stalls).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2"
 

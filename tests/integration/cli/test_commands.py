@@ -24,7 +24,7 @@ def healthy(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))
-    cluster.aws.invoke("Watch", {})
+    cluster.aws.invoke("Reconciler", {})
     return cluster
 
 
@@ -118,7 +118,7 @@ class TestLooking:
 
     def test_plan_names_no_problem_that_is_over(self, run: Run, web: Cluster) -> None:
         web.operate("pause", minutes=5)
-        web.aws.invoke("Watch", {})
+        web.aws.invoke("Reconciler", {})
         assert "is paused" in run("plan", web.id).out
         web.operate("resume")
         assert "is paused" not in run("plan", web.id).out

@@ -553,7 +553,7 @@ def test_leave_waits_for_each_node_and_silence_is_no_word(run: Run, web: Cluster
 
 def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluster) -> None:
     watched, since = Watched(in_use(run, web).local, web), web.aws.journal.now()
-    web.aws.invoke("Watch", {})
+    web.aws.invoke("Reconciler", {})
     says_it_left(web, "n1", "n2")
     for _ in range(3):
         watched.look(120)
@@ -585,7 +585,7 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
 def test_tags_that_ec2_shows_late_do_not_bring_it_back(run: Run, web: Cluster) -> None:
     says_it_left(in_use(run, web), "n1", "n2")
     assert web.operate("leave")["outcome"] == "forgotten"
-    web.aws.invoke("Watch", {})
+    web.aws.invoke("Reconciler", {})
     assert web.snapshot.is_empty
 
 

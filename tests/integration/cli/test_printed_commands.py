@@ -58,7 +58,7 @@ class Told:
 
     @property
     def page(self) -> Any:
-        return cleaned(self.aws.invoke("Widget", {"cluster": self.cluster.id}).result).root
+        return cleaned(self.aws.invoke("Dashboard", {"cluster": self.cluster.id}).result).root
 
 
 @pytest.fixture
@@ -136,7 +136,7 @@ def test_no_text_of_a_node_ends_a_watching_terminal_or_is_a_link_there(
     told: Told, command: str
 ) -> None:
     told.look({}, {"failing": ("[/data] is full", "[link=x]runbook[/link]")})
-    told.aws.invoke("Watch", {})
+    told.aws.invoke("Reconciler", {})
     ours, theirs = pty.openpty()
     environment = {**os.environ, "PYTHONPATH": f"{ROOT}/cli/src", "TERM": "xterm"}
     words = [command, *([told.cluster.id] if command == "status" else []), "--watch"]

@@ -24,7 +24,7 @@ HOSTILE = "<img src=x onerror=alert(1)>&amp;\"'"
 
 
 def widget(cluster: Cluster, /, **event: Any) -> str:
-    invocation = cluster.aws.invoke("Widget", {"cluster": cluster.id, **event})
+    invocation = cluster.aws.invoke("Dashboard", {"cluster": cluster.id, **event})
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, str)
     return invocation.result
@@ -46,7 +46,7 @@ def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, cal
     widget(calm)
     before, since = calm.table(), aws.journal.now()
     page = widget(calm)
-    made = [call.operation for call in calm.calls(since, "Widget")]
+    made = [call.operation for call in calm.calls(since, "Dashboard")]
     assert made == ["BatchGetItem", "Query", "GetItem"], "it has asked EC2 for the zones before"
     assert calm.table() == before
     assert f"{calm.public_ip} is on n1" in page
@@ -88,7 +88,7 @@ def test_a_table_that_does_not_answer_is_said_on_the_page(
 def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
     aws: EmbeddedAws, calm: Cluster
 ) -> None:
-    operate, own = (aws.functions.get(name).spec.arn for name in ("Operate", "Widget"))
+    operate, own = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
     answers = {}
     for node in cleaned(widget(calm)).root.walk():
         if node.tag != ACTION:

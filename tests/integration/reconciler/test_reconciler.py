@@ -24,19 +24,21 @@ class TestTheRealFunction:
         cluster.settle_on_n1()
         cluster.say(cluster.runs("n1"))
         cluster.say(cluster.stands_by("n2"))
-        aws.invoke("Watch", {})
+        aws.invoke("Reconciler", {})
         since = aws.journal.now()
-        looked = aws.invoke("Watch", {})
+        looked = aws.invoke("Reconciler", {})
         assert looked.error is None
         assert looked.result["clusters"] >= 1
         clusters = looked.result["clusters"]
-        made = [call.operation for call in cluster.calls(since, "Watch")]
+        made = [call.operation for call in cluster.calls(since, "Reconciler")]
         assert made.count("DescribeAddresses") == 1
         assert made.count("DescribeInstances") == 1
         assert made.count("GetItem") == made.count("PutItem") == made.count("PutEvents") == 1
         assert made.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
         assert "UpdateItem" not in made
-        dry_runs = [c for c in cluster.calls(since, "Watch") if c.operation == "AssociateAddress"]
+        dry_runs = [
+            c for c in cluster.calls(since, "Reconciler") if c.operation == "AssociateAddress"
+        ]
         assert dry_runs
         assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
         assert cluster.moves(since) == []
@@ -52,13 +54,13 @@ class TestTheRealFunction:
         ]
         assert rule["ScheduleExpression"] == "rate(1 minute)"
         (target,) = aws.client("events", "looks").list_targets_by_rule(Rule=rule["Name"])["Targets"]
-        watch = aws.functions.get("Watch").spec.arn
+        watch = aws.functions.get("Reconciler").spec.arn
         assert target["Arn"] == watch
         assert aws.functions.refusal(watch, "events.amazonaws.com", rule["Arn"]) is None
 
     def test_an_aws_error_fails_the_run_and_counts(self, aws: EmbeddedAws) -> None:
-        aws.faults.set("error", principal="Watch", operation="DescribeAddresses", status=500)
-        looked = aws.invoke("Watch", {})
+        aws.faults.set("error", principal="Reconciler", operation="DescribeAddresses", status=500)
+        looked = aws.invoke("Reconciler", {})
         assert looked.error is not None
         assert [value > 0 for name, *_, value in metrics(looked) if name == "Unchecked"] == [True]
 

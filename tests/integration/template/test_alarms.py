@@ -89,12 +89,12 @@ def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
     resources: dict[str, Any],
 ) -> None:
     for alarm in alarms(resources):
-        assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "Notices"}]
+        assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "AlertTopic"}]
         text, _ = alarm["AlarmDescription"]["Fn::Sub"]
         said, typed, clusters, runbook = re.split(r" (?:Type|Clusters|Runbook): ", text)
         assert len(said.split()) >= 20
         assert typed.startswith(("aws ", "eip-arbiter "))
-        assert clusters.endswith("#dashboards:name=${Dashboard}")
+        assert clusters.endswith("#dashboards:name=${CloudWatchDashboard}")
         assert runbook.removeprefix("${Runbook}") in SECTIONS
         assert alarm["ComparisonOperator"] == "GreaterThanThreshold"
         assert alarm["Threshold"] == 0
@@ -129,7 +129,7 @@ def test_what_nobody_would_else_see_has_an_alarm(resources: dict[str, Any]) -> N
     }
     names = [name for name, _ in seen]
     rules = [r for r in resources.values() if r["Type"] == "AWS::Events::Rule"]
-    # The schedule's is WatchAlarm, which takes no data for trouble.
+    # The schedule's is ReconcilerAlarm, which takes no data for trouble.
     assert names.count("FailedInvocations") == len(rules) - 1
     assert names.count("AsyncEventsDropped") == 2, "of each function that events come to"
     assert {"Throttles", "RejectedReports"} <= set(names)
@@ -161,17 +161,17 @@ def test_the_alarm_on_dropped_events_names_first_what_drops_most(
     resources: dict[str, Any],
 ) -> None:
     """Lambda counts an event whose last attempt failed: without retries, each error is one."""
-    assert properties(resources, "ArbitrateEventInvokeConfig")["MaximumRetryAttempts"] == 0
+    assert properties(resources, "ArbitrationEventInvokeConfig")["MaximumRetryAttempts"] == 0
     text, _ = properties(resources, "EventsDroppedAlarm")["AlarmDescription"]["Fn::Sub"]
     first, second, *_ = text.split(". ")
     assert "fail" in first
-    assert "ArbitrateErrorsAlarm" in second
+    assert "ArbitrationErrorsAlarm" in second
     told = (ROOT / "docs/runbook.md").read_text()
     (row,) = [line for line in told.splitlines() if line.startswith("| `EventsDroppedAlarm`")]
     assert "fail" in row.split(" | ")[1].split(",")[0]
     section = told.partition("## An event was dropped\n")[2].partition("\n## ")[0]
     assert section.index("failed") < section.index("too old")
-    assert section.index("the-arbitrate-function-fails") < section.index("role")
+    assert section.index("the-arbitration-function-fails") < section.index("role")
 
 
 def test_what_is_said_of_the_price_counts_each_metric_of_an_alarm(

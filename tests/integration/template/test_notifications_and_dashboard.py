@@ -54,7 +54,7 @@ def test_a_notice_leads_to_a_section_of_the_runbook() -> None:
 def test_the_dashboard_searches_for_metrics_that_are_written(
     resources: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    body = properties(resources, "Dashboard")["DashboardBody"]["Fn::Sub"]
+    body = properties(resources, "CloudWatchDashboard")["DashboardBody"]["Fn::Sub"]
     searched = re.findall(
         r"SEARCH\('\{(.+?),(\w+)\} MetricName=\"(\w+)\"", body.replace('\\"', '"')
     )

@@ -25,7 +25,7 @@ BOUNDED = {
 
 def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, str]:
     """A function's environment when the parameters have these values."""
-    variables = resources["Arbitrate"]["Properties"]["Environment"]["Variables"]
+    variables = resources["Arbitration"]["Properties"]["Environment"]["Variables"]
     defaults = {name: declared.get("Default") for name, declared in DECLARED.items()}
     known = {
         **defaults,
@@ -33,7 +33,7 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
         "AWS::StackName": "the-stack",
         "Table": "the-table",
         "Bus": "the-bus",
-        "Notices": "arn:aws:sns:eu-central-1:123456789012:notices",
+        "AlertTopic": "arn:aws:sns:eu-central-1:123456789012:notices",
     }
     return {
         name: str(known[value["Ref"]] if isinstance(value, dict) else value)

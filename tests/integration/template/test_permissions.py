@@ -18,7 +18,7 @@ from eip_contract.envelope import SOURCE_PREFIX, build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 Statement = dict[str, Any]
-OWN_ROLES = {"ArbitrateRole", "OperateRole", "WatchRole", "WidgetRole"}
+OWN_ROLES = {"ArbitrationRole", "ApiRole", "ReconcilerRole", "DashboardRole"}
 GRAPHS = {
     "cloudwatch:GetMetricData",
     "cloudwatch:ListMetrics",
@@ -64,14 +64,14 @@ def actions(found: list[Statement]) -> set[str]:
 def test_every_policy_is_read_here(resources: dict[str, Any]) -> None:
     owners = {logical_id for logical_id, _ in documents(resources)}
     assert owners == {
-        "ArbitrateRole",
-        "OperateRole",
-        "WatchRole",
-        "WidgetRole",
+        "ArbitrationRole",
+        "ApiRole",
+        "ReconcilerRole",
+        "DashboardRole",
         "NodePolicy",
         "OperatorPolicy",
         "DeadLettersPolicy",
-        "NoticesPolicy",
+        "AlertTopicPolicy",
     }
     roles = {i for i, r in resources.items() if r["Type"] == "AWS::IAM::Role"}
     assert roles == OWN_ROLES, "SAM made no role of its own"
@@ -82,8 +82,8 @@ def test_every_policy_is_read_here(resources: dict[str, Any]) -> None:
 def test_every_function_has_a_role_of_its_own(resources: dict[str, Any]) -> None:
     functions = [r for r in resources.values() if r["Type"] == "AWS::Lambda::Function"]
     roles = [function["Properties"]["Role"]["Fn::GetAtt"][0] for function in functions]
-    # ArbitrateUrgent has the code of Arbitrate, makes the same calls and needs the same rights.
-    assert sorted(roles) == sorted([*OWN_ROLES, "ArbitrateRole"])
+    # ArbitrationUrgent has the code of Arbitration, makes the same calls and needs the same rights.
+    assert sorted(roles) == sorted([*OWN_ROLES, "ArbitrationRole"])
 
 
 def test_no_action_is_a_wildcard_and_nothing_is_but_allowed(resources: dict[str, Any]) -> None:
@@ -104,13 +104,13 @@ def test_only_what_knows_no_resource_is_for_any_resource(resources: dict[str, An
         elsewhere = DESCRIBE | MOVE | LOOK_AT_ROUTES | CHANGE_ROUTES | GRAPHS
         if not actions([statement]) & elsewhere:
             for resource in listed(statement["Resource"]):
-                names = (":dashboard/${Dashboard}", ":event-bus/${AWS::StackName}")
+                names = (":dashboard/${CloudWatchDashboard}", ":event-bus/${AWS::StackName}")
                 is_named = str(resource.get("Fn::Sub", "")).endswith(names)
                 own = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_named
                 assert own, "the stack's own resources"
 
 
-@pytest.mark.parametrize("role", ["ArbitrateRole", "OperateRole", "WatchRole"])
+@pytest.mark.parametrize("role", ["ArbitrationRole", "ApiRole", "ReconcilerRole"])
 def test_addresses_are_moved_only_where_everything_is_tagged(
     resources: dict[str, Any], role: str
 ) -> None:
@@ -133,11 +133,11 @@ def test_functions_may_do_what_they_do_and_nothing_else(resources: dict[str, Any
     common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents", "sns:Publish"}
     # An operator's verb registers nobody, so it describes no instance.
     looking, many = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
-    assert actions(statements(resources, "OperateRole")) == looking | many | {"dynamodb:Query"}
-    assert actions(statements(resources, "WatchRole")) == common | many
-    assert actions(statements(resources, "ArbitrateRole")) == common | {"sqs:SendMessage"}
+    assert actions(statements(resources, "ApiRole")) == looking | many | {"dynamodb:Query"}
+    assert actions(statements(resources, "ReconcilerRole")) == common | many
+    assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
     # It shows what there is, and in which zones.
-    assert actions(statements(resources, "WidgetRole")) == logs | many | {
+    assert actions(statements(resources, "DashboardRole")) == logs | many | {
         "dynamodb:GetItem",
         "dynamodb:Query",
         "ec2:DescribeInstances",
@@ -147,7 +147,7 @@ def test_functions_may_do_what_they_do_and_nothing_else(resources: dict[str, Any
 def test_a_dry_run_of_the_watch_answers_for_the_arbiters_moves(resources: dict[str, Any]) -> None:
     moving = [
         [s for s in statements(resources, role) if actions([s]) & MOVE]
-        for role in ("ArbitrateRole", "WatchRole")
+        for role in ("ArbitrationRole", "ReconcilerRole")
     ]
     assert moving[0] == moving[1] != []
 
@@ -158,9 +158,9 @@ MOVES = {ADDRESS_MOVED}
 @pytest.mark.parametrize(
     ("role", "kinds"),
     [
-        ("ArbitrateRole", MOVES),
-        ("OperateRole", MOVES),
-        ("WatchRole", MOVES | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
+        ("ArbitrationRole", MOVES),
+        ("ApiRole", MOVES),
+        ("ReconcilerRole", MOVES | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
     ],
 )
 def test_the_arbiter_announces_under_its_own_name_only(
@@ -173,7 +173,7 @@ def test_the_arbiter_announces_under_its_own_name_only(
     assert set(listed(equal["events:detail-type"])) == kinds
     assert announce["Condition"]["Null"] == dict.fromkeys(equal, "false")
     (mail,) = [s for s in statements(resources, role) if s["Action"] == "sns:Publish"]
-    assert mail["Resource"] == {"Ref": "Notices"}
+    assert mail["Resource"] == {"Ref": "AlertTopic"}
 
 
 class TestNodePolicy:
@@ -184,8 +184,8 @@ class TestNodePolicy:
         assert [(s["Action"], s["Resource"]) for s in found] == [
             ("events:PutEvents", {"Fn::GetAtt": ["Bus", "Arn"]}),
             ("dynamodb:GetItem", {"Fn::GetAtt": ["Table", "Arn"]}),
-            ("lambda:InvokeFunctionUrl", {"Fn::GetAtt": ["ArbitrateUrgent", "Arn"]}),
-            ("lambda:InvokeFunction", {"Fn::GetAtt": ["ArbitrateUrgent", "Arn"]}),
+            ("lambda:InvokeFunctionUrl", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
+            ("lambda:InvokeFunction", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
         ]
 
     def test_a_node_calls_the_function_by_its_url_only_and_as_an_instance(
@@ -196,7 +196,7 @@ class TestNodePolicy:
             assert statement["Condition"]["Null"] == {"ec2:SourceInstanceARN": "false"}
         # An API call's payload is the caller's own, identity included.
         assert invoke["Condition"]["Bool"] == {"lambda:InvokedViaFunctionUrl": "true"}
-        url = resources["ArbitrateUrl"]["Properties"]
+        url = resources["ArbitrationUrl"]["Properties"]
         assert url["AuthType"] == "AWS_IAM"
 
     def test_a_node_can_speak_only_for_itself(self, resources: dict[str, Any]) -> None:
@@ -239,8 +239,8 @@ def test_only_eventbridge_of_this_account_may_write_to_the_dead_letter_queue(
 def test_the_topics_policy_admits_only_the_alarms_of_this_account(
     resources: dict[str, Any],
 ) -> None:
-    (alarms,) = statements(resources, "NoticesPolicy")
-    assert (alarms["Action"], alarms["Resource"]) == ("sns:Publish", {"Ref": "Notices"})
+    (alarms,) = statements(resources, "AlertTopicPolicy")
+    assert (alarms["Action"], alarms["Resource"]) == ("sns:Publish", {"Ref": "AlertTopic"})
     assert alarms["Principal"] == {"Service": "cloudwatch.amazonaws.com"}
     condition = {"StringEquals": {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}}
     assert alarms["Condition"] == condition

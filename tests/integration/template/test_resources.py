@@ -14,7 +14,7 @@ from integration.template.translated import EVENTS, properties, rule_for, sample
 
 from lab.embedded import patterns
 
-FUNCTIONS = ("Arbitrate", "ArbitrateUrgent", "Operate", "Watch", "Widget")
+FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard")
 
 
 def test_the_table_keeps_its_data_and_costs_what_is_used(resources: dict[str, Any]) -> None:
@@ -56,9 +56,9 @@ class TestFunctions:
     ) -> None:
         function = properties(resources, logical_id)
         known_seconds = Policy().function_timeout_ms / 1000
-        if logical_id == "Watch":
+        if logical_id == "Reconciler":
             assert function["Timeout"] < 60, "one look ends before the next one begins"
-        elif logical_id == "Operate":
+        elif logical_id == "Api":
             assert function["Timeout"] > WAIT_SECONDS + known_seconds
         else:
             assert function["Timeout"] == known_seconds
@@ -74,26 +74,26 @@ def test_an_old_event_is_not_worth_a_retry(resources: dict[str, Any]) -> None:
         for resource in resources.values()
         if resource["Type"] == "AWS::Lambda::EventInvokeConfig"
     }
-    assert configs.keys() == {"Arbitrate", "ArbitrateUrgent", "Watch"}
-    for name in ("Arbitrate", "Watch"):
+    assert configs.keys() == {"Arbitration", "ArbitrationUrgent", "Reconciler"}
+    for name in ("Arbitration", "Reconciler"):
         config = configs[name]
         assert (config["MaximumEventAgeInSeconds"], config["MaximumRetryAttempts"]) == (60, 0)
     # What the watch missed, it sees a minute later.
-    assert configs["Watch"]["DestinationConfig"] == {}
-    for name in ("Arbitrate", "ArbitrateUrgent"):
+    assert configs["Reconciler"]["DestinationConfig"] == {}
+    for name in ("Arbitration", "ArbitrationUrgent"):
         destination = configs[name]["DestinationConfig"]["OnFailure"]["Destination"]
         assert destination == {"Fn::GetAtt": ["DeadLetters", "Arn"]}
 
 
 def test_ec2s_word_lives_as_long_as_its_retries(resources: dict[str, Any]) -> None:
-    config = properties(resources, "ArbitrateUrgentEventInvokeConfig")
-    timeout = properties(resources, "ArbitrateUrgent")["Timeout"]
+    config = properties(resources, "ArbitrationUrgentEventInvokeConfig")
+    timeout = properties(resources, "ArbitrationUrgent")["Timeout"]
     assert config["MaximumRetryAttempts"] == 2
     assert config["MaximumEventAgeInSeconds"] > LAMBDAS_WAITS_SECONDS + 3 * timeout
 
 
 @pytest.mark.parametrize(
-    ("source", "function"), [("eip-arbiter.node/", "Arbitrate"), ("aws.ec2", "ArbitrateUrgent")]
+    ("source", "function"), [("eip-arbiter.node/", "Arbitration"), ("aws.ec2", "ArbitrationUrgent")]
 )
 def test_every_rule_has_its_function_for_target_and_the_dead_letter_queue(
     resources: dict[str, Any], source: str, function: str

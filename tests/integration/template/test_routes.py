@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[3]
 CHANGES = ("ec2:ReplaceRoute", "ec2:CreateRoute")
 TABLE = f"arn:aws:ec2:eu-central-1:{ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
-MOVING = ("ArbitrateRole", "OperateRole", "WatchRole")
+MOVING = ("ArbitrationRole", "ApiRole", "ReconcilerRole")
 HERE = {
     "AWS::Partition": "aws",
     "AWS::Region": "eu-central-1",
@@ -69,7 +69,7 @@ def test_the_functions_that_move_addresses_change_tagged_tables_only() -> None:
 
 def test_nobody_else_does_and_no_stack_without_overlay_addresses() -> None:
     asked = [
-        *(policies(who) for who in ("WidgetRole", "NodePolicy", "OperatorPolicy")),
+        *(policies(who) for who in ("DashboardRole", "NodePolicy", "OperatorPolicy")),
         *(policies(role, "no") for role in MOVING),
     ]
     answers = evaluate([(own, Request(a, TABLE, TAGGED)) for own in asked for a in CHANGES])

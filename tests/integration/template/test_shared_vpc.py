@@ -52,15 +52,17 @@ def assumed_by(role: Any, account: str, name: str) -> str:
 
 
 def test_the_functions_that_move_addresses_may_assume_it_and_nobody_else(role: Any) -> None:
-    moving = [f"eip-arbiter-{name}Role-1ABCDEFGHIJKL" for name in ("Arbitrate", "Operate", "Watch")]
+    moving = [
+        f"eip-arbiter-{name}Role-1ABCDEFGHIJKL" for name in ("Arbitration", "Api", "Reconciler")
+    ]
     assert [assumed_by(role, ARBITERS, name) for name in moving] == ["Allowed"] * 3
-    others = ["eip-arbiter-WidgetRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbitrateRole-1"]
+    others = ["eip-arbiter-DashboardRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbitrationRole-1"]
     assert "Allowed" not in [assumed_by(role, ARBITERS, name) for name in others]
     assert assumed_by(role, "777788889999", moving[0]) != "Allowed"
 
 
 def test_so_may_a_role_that_is_named_like_them_which_is_a_documented_limit(role: Any) -> None:
-    assert assumed_by(role, ARBITERS, "eip-arbiter-ArbitrateRole-of-mallory") == "Allowed"
+    assert assumed_by(role, ARBITERS, "eip-arbiter-ArbitrationRole-of-mallory") == "Allowed"
 
 
 def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> None:
@@ -88,7 +90,7 @@ def test_it_may_do_with_routes_what_the_functions_may_in_their_own_account(
     role: Any, resources: dict[str, Any]
 ) -> None:
     """One of the two is used: what suffices here suffices there."""
-    own = resources["ArbitrateRole"]["Properties"]["Policies"]
+    own = resources["ArbitrationRole"]["Properties"]["Policies"]
     assert actions_on_routes(role["Policies"]) == actions_on_routes(own)
 
 

@@ -14,7 +14,7 @@ from cfnlint.schema.manager import (  # type: ignore[import-untyped]
 
 from lab.embedded.translate import Translation, translate
 
-KEPT = ("Table", "Bus", "DeadLetters", "Notices")
+KEPT = ("Table", "Bus", "DeadLetters", "AlertTopic")
 """Losing the state would forget who holds what; nodes and people know the others by name."""
 
 
@@ -102,10 +102,12 @@ def test_names_that_are_given_carry_the_stacks_name(resources: dict[str, Any]) -
         for name, value in resource["Properties"].items()
         if name in create_only_names(resource["Type"])
     }
-    assert {"Bus", "Dashboard", "ArbitrateLogs"} <= {logical_id for logical_id, _ in given}
+    assert {"Bus", "CloudWatchDashboard", "ArbitrationLogs"} <= {
+        logical_id for logical_id, _ in given
+    }
     for (logical_id, name), value in given.items():
         assert "AWS::StackName" in value, f"{logical_id}.{name}"
-    assert "AWS::Region" in given["Dashboard", "DashboardName"]
+    assert "AWS::Region" in given["CloudWatchDashboard", "DashboardName"]
     layers = [name for logical_id, name in given if name == "LayerName"]
     assert len(layers) == 3
 

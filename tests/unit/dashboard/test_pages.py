@@ -45,7 +45,7 @@ LIGHT = 512_000
 def page(clusters: Clusters, wanted: str = "", **context: Any) -> Widget:
     """A page as CloudWatch shows it; nothing of it may get lost on the way."""
     event = {"widgetContext": context, **({"cluster": wanted} if wanted else {})}
-    shown = cleaned(board(clusters).render(event, f"{ARN}-Widget"))
+    shown = cleaned(board(clusters).render(event, f"{ARN}-Dashboard"))
     assert shown.removed == ()
     return shown
 
@@ -90,7 +90,7 @@ def test_every_action_stands_right_behind_its_own_button(name: str) -> None:
         tags = [child.tag for child in node.children]
         assert tags.count(ACTION) <= 1
         assert ACTION not in tags or tags == ["span", ACTION]
-    assert pressable(shown, f"{ARN}-Widget", further={}).count("<form") == len(labels(shown))
+    assert pressable(shown, f"{ARN}-Dashboard", further={}).count("<form") == len(labels(shown))
 
 
 def test_the_fleet_begins_with_its_totals_and_the_worst() -> None:
@@ -121,7 +121,7 @@ def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_l
 
     def weighs(count: int) -> int:
         many = board(fleet(*map(long, range(count))))
-        return len(json.dumps(many.render({}, f"{ARN}-Widget")).encode())
+        return len(json.dumps(many.render({}, f"{ARN}-Dashboard")).encode())
 
     assert weighs(300) < LIGHT
     assert weighs(MOST_ROWS + 100) < LAMBDAS_LIMIT / 4

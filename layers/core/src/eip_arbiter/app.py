@@ -88,7 +88,7 @@ class ArbitrationHandler:
         Raises:
             StoreUnansweredError: DynamoDB failed. A report is not retried, because the node's next
                 report replaces it. EC2 sends a state change only once, so those events go to the
-                function `ArbitrateUrgent`, which Lambda retries twice.
+                function `ArbitrationUrgent`, which Lambda retries twice.
             MoveFailedError: EC2 did not describe an instance that reports for the first time.
         """
         arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())

@@ -133,7 +133,7 @@ def _diagnose_function_url(check: str, error: ExchangeError) -> Finding:
         return warning(check, message, "run doctor again; if this persists, check Lambda's quotas")
     if error.code is ErrorCode.REPORT_REJECTED:
         message = f"the function URL responds, but the arbiter rejected the report: {error}"
-        return warning(check, message, "check the arbitrate function's log")
+        return warning(check, message, "check the arbitration function's log")
     text = f"the function's URL does not take reports: {error}"
     todo = "compare `function_url` with the stack's output FunctionUrl; the way there is"
     todo += " the internet's, and the role needs the stack's node policy"
@@ -301,7 +301,7 @@ def _unregistered(settings: Settings, instance_id: str, answer: Answer) -> Findi
     text += f" them in: EC2 does not have the instance tagged {tagged}, or had not a minute ago"
     tag = f"Key={CLUSTER_TAG},Value={settings.cluster_id}"
     todo = f"tag the instance: aws ec2 create-tags --resources {instance_id} --tags {tag}"
-    todo += "; else read the arbitrate function's log"
+    todo += "; else read the arbitration function's log"
     return failure("Control plane", text, todo)
 
 
@@ -321,7 +321,7 @@ def _taken_in(last: tuple[int, int], answer: Answer, others: list[str]) -> Findi
         return failure("Control plane", text, f"{todo} control plane forget this node")
     if last < (newest[0], newest[1] - 1):
         text = f"it has {seen}, but the agent sent {newest[0]}.{newest[1]} {age:.0f} s ago"
-        todo = "look at the rule and the arbitrate function: its log, its dead letters"
+        todo = "look at the rule and the arbitration function: its log, its dead letters"
         return failure("Control plane", text, todo)
     peers = f"; also knows {', '.join(others)}" if others else ""
     return ok("Control plane", f"has taken in {seen}, {age:.0f} s old{peers}")

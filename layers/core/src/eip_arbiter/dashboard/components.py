@@ -224,7 +224,7 @@ class Buttons:
         return self.verb(case.state.cluster_id, request, now, name)
 
     def verb(self, cluster: str, request: Mapping[str, Any], now: str, name: str = "") -> Element:
-        """Calls the operate function after a question, which says what is true `now`."""
+        """Calls the API function after a question, which says what is true `now`."""
         label, does = (text.format(name=name, **request) for text in _VERBS[request["verb"]])
         payload = {**request, "cluster": cluster, "by": BY}
         if "target" in request:

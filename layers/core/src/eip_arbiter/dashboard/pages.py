@@ -1,6 +1,6 @@
 """What the dashboard's widget shows: every cluster in one table, or one cluster with all of it.
 
-It reads and never writes; the buttons on its pages call the operate function.
+It reads and never writes; the buttons on its pages call the API function.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ Every cluster, the worst first: its problems, its active node, and whether a fai
 Each cluster has a page of its own.
 
 Parameters: `cluster`, to show one cluster only. A viewer needs `lambda:InvokeFunction` on this
-function, and on the operate function for the buttons.
+function, and on the API function for the buttons.
 """
 
 

@@ -40,7 +40,7 @@ class Problem:
         severity: one of `SEVERITIES`.
         sentence: the fact that matters. It contains no text but ours, and names.
         why: the reasons, as sentences. What others wrote is quoted.
-        request: what helps, as a request to the operate function, without the cluster.
+        request: what helps, as a request to the API function, without the cluster.
         command: the same for a shell.
         since_ms: when it began, or when it was first seen.
         patience_ms: people are told once it has lasted so long: a reboot takes less.

@@ -300,7 +300,7 @@ class Reconciler:
             left = len(ordered) - number
             if arbiter.clock() - began > RUN_MS:
                 unchecked += left
-                said = f"no time for {left} of {len(ordered)} clusters: raise WatchMemory"
+                said = f"no time for {left} of {len(ordered)} clusters: raise ReconcilerMemory"
                 arbiter.telemetry.failed(said)
                 break
             try:
@@ -458,7 +458,7 @@ class ReconcilerHandler:
     def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
         """Check every cluster once, and return the counts of `Watch.run`.
 
-        An AWS error is raised. The next run checks again, and `WatchAlarm` fires after three
+        An AWS error is raised. The next run checks again, and `ReconcilerAlarm` fires after three
         failed runs.
         """
         arbiter = self.watch.arbiter.for_invocation(context.get_remaining_time_in_millis())

@@ -8,7 +8,7 @@ Parameters:
     Type: String
     AllowedPattern: "[A-Za-z0-9._/-]{1,256}"
     Description: The output of that name of the arbiter's stack
-  NoticesTopicArn:
+  AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
     Description: The output of that name of the arbiter's stack
@@ -125,7 +125,7 @@ Resources:
   Alarms:
     Type: AWS::SNS::Subscription
     Properties:
-      TopicArn: !Ref NoticesTopicArn
+      TopicArn: !Ref AlertTopicArn
       Protocol: https
       Endpoint: !Ref AlarmsUrl
       # The other messages of the topic are mails.

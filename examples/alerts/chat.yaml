@@ -12,7 +12,7 @@ Parameters:
     Type: String
     AllowedPattern: "[A-Za-z0-9]{1,255}"
     Description: The end of the channel's link in Slack, such as C0123ABCD
-  NoticesTopicArn:
+  AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
     Description: The output of that name of the arbiter's stack. The channel gets its alarms
@@ -37,7 +37,7 @@ Resources:
       ConfigurationName: !Ref AWS::StackName
       SlackWorkspaceId: !Ref SlackWorkspaceId
       SlackChannelId: !Ref SlackChannelId
-      SnsTopicArns: [!Ref NoticesTopicArn, !Ref Events]
+      SnsTopicArns: [!Ref AlertTopicArn, !Ref Events]
       IamRoleArn: !GetAtt Role.Arn
       # The most that people may do from the channel. The default is AdministratorAccess.
       GuardrailPolicies: [!Sub "arn:${AWS::Partition}:iam::aws:policy/CloudWatchReadOnlyAccess"]
