@@ -108,7 +108,7 @@ class FakeRegion:
         said = last.resources.get(self.resource)
         if said is None or said.claim is None:
             return {}
-        reason = self.reason if last.awaiting else "apart" if last.suspects else "free"
+        reason = self.reason if last.awaiting else "partition" if last.suspects else "free"
         return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
 
     def take(self, entry: Mapping[str, Any]) -> None:

@@ -285,7 +285,7 @@ def test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_res
 
 
 def _never_keeps(node: Node) -> Ballot:
-    return ((node.report and node.report.ballot) or Ballot())._replace(keeps=False)
+    return ((node.report and node.report.ballot) or Ballot())._replace(keeps_vote=False)
 
 
 @pytest.mark.parametrize(

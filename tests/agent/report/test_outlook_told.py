@@ -20,7 +20,7 @@ def test_a_report_says_what_the_scheduler_would_do_and_why_it_does_not_know(
     node.start()
     # The fake scheduler starts nothing anew.
     stopped = "the scheduler leaves it stopped: see `pcs status`"
-    no = {"could_run": False, "next_node": "", "reason_code": "left_stopped", "why_not": stopped}
+    no = {"could_run": False, "next_node": "", "reason_code": "left_stopped", "reason": stopped}
     wait_until(lambda: said(node) == no, "the scheduler's answer is told")
     assert len(node.region.reports) < 10, "an answer that stays is told with each report, no more"
 
@@ -28,7 +28,7 @@ def test_a_report_says_what_the_scheduler_would_do_and_why_it_does_not_know(
     node.write_cluster(links_up=True, start_failed=True)
     unknown = {
         "reason_code": "scheduler_unavailable",
-        "why_not": "cibadmin: exit status 4: Permission denied",
+        "reason": "cibadmin: exit status 4: Permission denied",
     }
     wait_until(lambda: said(node) == unknown, "that it cannot be asked is told")
     assert "Asking Pacemaker's scheduler fails" in node.log()

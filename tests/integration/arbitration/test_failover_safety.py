@@ -204,7 +204,7 @@ def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
     cluster: Cluster, local: Local
 ) -> None:
     """The node casts the vote for 20 s after its last report, and Corosync counts it 10 s more."""
-    partitioned = Ballot(ring=12, whole=8)
+    partitioned = Ballot(ring=12, last_full_ring=8)
 
     def nodes_with_the_vote(*, at_ms: int) -> list[str]:
         report = cluster.stands_by("n2", lost=("n1",), ballot=partitioned)

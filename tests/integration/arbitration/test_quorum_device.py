@@ -38,7 +38,7 @@ def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, lo
         local.hear(cluster.stands_by("n2", lost=("n1",), ballot=ALONE))
 
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE._replace(keeps=True)))
+    local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE._replace(keeps_vote=True)))
     local.wait(600)
     n2_asks()
     assert (told(cluster, "n1"), told(cluster, "n2")) == (LENT, REFUSED)

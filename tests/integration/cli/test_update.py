@@ -19,8 +19,10 @@ UNHEARD = "n1 stopped reporting"
 
 def old_holder_is_refused(cluster: Cluster) -> None:
     before, report = cluster.item(), cluster.runs("n1")
-    refused = cluster.say(report, Detail=json.dumps(report.to_detail() | {"schema_version": 1}))
-    assert "pause the cluster, then upgrade eip-agent" in messages(refused)
+    for version in (1, 2):
+        detail = json.dumps(report.to_detail() | {"schema_version": version})
+        rejected = cluster.say(report, Detail=detail)
+        assert "pause the cluster, then upgrade eip-agent" in messages(rejected)
     assert cluster.item() == before
 
 

@@ -59,7 +59,7 @@ def test_the_schema_rejects_what_the_reader_rejects_in_the_body(path: Path) -> N
     detail = sample["event"].get("detail")
     in_envelope = sample["reason"] == "identity" or path.stem == "other-detail-type"
     # JSON Schema cannot relate two properties: the reader alone can.
-    if in_envelope or path.stem == "awaiting-a-resource-it-does-not-name":
+    if in_envelope or path.stem == "awaiting-unlisted-resource":
         return
     # In JSON Schema 1 and true differ, and so they must here.
     assert not VALIDATOR.is_valid(detail)

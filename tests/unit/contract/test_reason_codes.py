@@ -74,6 +74,6 @@ def test_schema_lists_every_code() -> None:
     assert resource["properties"]["reason_code"]["examples"] == [code.value for code in ReasonCode]
 
 
-def test_message_without_a_code_from_an_older_agent_is_read_as_unknown() -> None:
+def test_code_is_not_derived_from_the_message() -> None:
     detail = node_report(1, could_run=False, reason="any message").to_detail()
-    assert parse_report(detail).resources["eip"].reason_code is ReasonCode.UNKNOWN
+    assert parse_report(detail).resources["eip"].reason_code is None

@@ -26,7 +26,7 @@ from support.builders import (
 )
 
 WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
-KEEPS = ALONE._replace(keeps=True)
+KEEPS = ALONE._replace(keeps_vote=True)
 GAVE_UP: dict[str, Any] = {
     "could_run": False,
     "reason": "db has failed",
@@ -54,7 +54,7 @@ CASES = {
     "the holder's agent is old": (snapshot(holding(), asking()), None, None),
     "the holder is silent": (SILENT, None, LENT),
     "but not for 2.5 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_500)), None, None),
-    "but AWS was away": (snapshot(dead(), asking(ballot=ALONE._replace(back=True))), None, None),
+    "but AWS was away": (snapshot(dead(), asking(ballot=ALONE._replace(reconnected=True))), None, None),
     "but it is paused": (replace(SILENT, paused_until_ms=NOW + 1), None, None),
     "but n2 is nofailover": (snapshot(dead(), replace(asking(), nofailover=True)), None, None),
     "EC2 calls the holder off": (snapshot(going("stopped", holding()), asking()), None, KEPT),

@@ -85,7 +85,7 @@ def test_a_refusal_ends_when_the_nodes_join_or_only_the_refused_one_has_quorum()
 
 
 def test_a_node_that_lost_the_address_stays_banned_behind_a_cut_without_an_alarm() -> None:
-    assert told(snapshot(holding(), banned())) == "apart"
+    assert told(snapshot(holding(), banned())) == "partition"
 
 
 @pytest.mark.parametrize("node", [claiming(claim=90), banned()], ids=["starts", "is banned"])

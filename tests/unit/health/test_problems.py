@@ -134,7 +134,7 @@ DOWN = {
         of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
     "a silent node keeps the third vote": (
-        of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps=True)), n2(**LOST_N1, next_node=""),
+        of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)), n2(**LOST_N1, next_node=""),
            votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "from n1, which has the third vote",
     ),
     "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),

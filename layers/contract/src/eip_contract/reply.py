@@ -19,13 +19,13 @@ ASSOCIATED, START_EARLY, MOVING, UNDECIDED, CHALLENGE_OPEN, UNBLOCKED = (
 )
 SPLIT_BRAIN, PARTITIONED, PAUSED, NOFAILOVER, UNUSABLE_INTERFACE, EC2_DENIED = (
     "split",
-    "apart",
+    "partition",
     "paused",
     "tag",
     "place",
     "ec2",
 )
-UNVERIFIED = "stranger"
+UNVERIFIED = "unverified"
 IN_USE_ELSEWHERE = "foreign"
 
 REASONS = {

@@ -90,7 +90,7 @@ class ReasonCode(Enum):
 
 _T = TypeVar("_T")
 
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 """Stays as it is when a version adds a property: see "Versions" in docs/design.md."""
 
 DETAIL_TYPE = "Node Report"
@@ -145,7 +145,7 @@ class ResourceState:
     whether the resource would run on this node, given the chance; `next_node`, on which node it
     would run if the address's holder failed (without one, the node on which Pacemaker has it),
     empty for nowhere; it may be a remote node. If either is negative or unknown, `reason_code` is
-    the reason (`UNKNOWN` from an older agent), and the message `why_not` is only displayed. The
+    the cause, and `reason` is a message about it that is only displayed. The
     failover rules ignore these fields; readiness, failover requests and the quorum device use them.
 
     `claim` is the `seq` of the first report of a start, while it waits and while its failure
@@ -171,7 +171,7 @@ class ResourceState:
         if self.reason_code is not None:
             raw["reason_code"] = self.reason_code.value
         if self.reason:
-            raw["why_not"] = self.reason
+            raw["reason"] = self.reason
         if self.claim is not None:
             raw["claim"] = self.claim
         if self.group:
@@ -260,7 +260,7 @@ class NodeReport:
             "awaiting": list(self.awaiting),
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
-            "order": None if self.request is None else dataclasses.asdict(self.request),
+            "request": None if self.request is None else dataclasses.asdict(self.request),
             **{name: value for name, value in optional.items() if value},
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
@@ -277,7 +277,7 @@ def parse_report(detail: Any) -> NodeReport:
     if not isinstance(detail, dict):
         raise ReportRejected("malformed", "the report is not a JSON object")
     if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
-        raise ReportRejected("schema_version", _other_version(version))
+        raise ReportRejected("schema_version", _describe_version_mismatch(version))
     p, corosync = Validator(), detail.get("corosync_cluster")
     report = NodeReport(
         cluster_id=p.string("cluster_id", detail.get("cluster_id"), NAME_PATTERN),
@@ -302,7 +302,7 @@ def parse_report(detail: Any) -> NodeReport:
         awaiting=p.strings("awaiting", detail.get("awaiting"), NAME_PATTERN, MAX_RESOURCES),
         failing=_failing(p, detail.get("health")),
         public_ips=_public_ips(p, detail.get("public_ips")),
-        request=_order(p, detail.get("order")),
+        request=_read_request(p, detail.get("request")),
         peers=p.strings("peers", detail.get("peers", []), INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=""
         if corosync is None
@@ -319,11 +319,11 @@ def parse_report(detail: Any) -> NodeReport:
     return report
 
 
-def _other_version(version: Any) -> str:
-    if version == 1:
+def _describe_version_mismatch(version: Any) -> str:
+    if version in range(1, SCHEMA_VERSION):
         return (
-            "this agent is too old for the stack: pause the cluster, then upgrade eip-agent "
-            "on all its nodes; see 'Update from 0.2' in docs/deploying.md"
+            "the agent is too old for this stack: pause the cluster, then upgrade eip-agent "
+            "on all of its nodes"
         )
     return f"schema_version is not {SCHEMA_VERSION}: install the agent of the stack's version"
 
@@ -369,8 +369,6 @@ def _resource(p: Validator, where: str, value: Any) -> ResourceState:
         return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
 
     code = optional("reason_code", p.string, NAME_PATTERN)
-    if code is None and raw.get("why_not") is not None:
-        code = ReasonCode.UNKNOWN.value  # An older agent has a reason, but no code for it.
     return ResourceState(
         state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
         for_ms=p.integer(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
@@ -378,7 +376,7 @@ def _resource(p: Validator, where: str, value: Any) -> ResourceState:
         next_node=""
         if raw.get("next_node") == ""
         else optional("next_node", p.string, NAME_PATTERN),
-        reason=optional("why_not", p.string, TEXT_PATTERN) or "",
+        reason=optional("reason", p.string, TEXT_PATTERN) or "",
         claim=optional("claim", p.integer, 0, MAX_COUNTER),
         group=optional("group", p.string, NAME_PATTERN) or "",
         reason_code=None if code is None else ReasonCode.parse(code),
@@ -397,12 +395,12 @@ def _public_ips(p: Validator, value: Any) -> tuple[str, ...] | None:
     return None if value is None else p.strings("public_ips", value, IPV4_PATTERN, MAX_PUBLIC_IPS)
 
 
-def _order(p: Validator, value: Any) -> RequestProgress | None:
+def _read_request(p: Validator, value: Any) -> RequestProgress | None:
     if value is None:
         return None
-    raw = p.mapping("order", value, MAX_PROPERTIES)
+    raw = p.mapping("request", value, MAX_PROPERTIES)
     return RequestProgress(
-        id=p.string("order.id", raw.get("id"), NAME_PATTERN),
-        state=p.choice("order.state", raw.get("state"), REQUEST_STATES),
-        detail=p.string("order.detail", raw.get("detail"), TEXT_PATTERN),
+        id=p.string("request.id", raw.get("id"), NAME_PATTERN),
+        state=p.choice("request.state", raw.get("state"), REQUEST_STATES),
+        detail=p.string("request.detail", raw.get("detail"), TEXT_PATTERN),
     )

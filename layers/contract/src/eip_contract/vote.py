@@ -15,30 +15,34 @@ the last vote of a dead agent for so long. After both, the arbiter may give it t
 
 
 class Ballot(NamedTuple):
-    """What a node's quorum device says; all zero if it does not work.
+    """The state of a node's quorum device. All fields are zero if the device is not working.
 
-    `ring`, `whole`: the sequence numbers of Corosync's membership, and of the last one with both
-    nodes. `turn` counts the votes given back. `keeps`: it may cast the vote without being heard.
-    `back`: it was not heard until a moment ago, so the silence of others may be AWS's.
+    Attributes:
+        ring: The sequence number of Corosync's current membership.
+        last_full_ring: The sequence number of the last membership that included both nodes.
+        votes_returned: How many times the node has returned the vote in this membership.
+        keeps_vote: The node may cast the vote even while its reports do not reach the arbiter.
+        reconnected: The node's reports did not reach the arbiter until a moment ago, so an AWS
+            outage may be the reason why other nodes are not reporting.
     """
 
     ring: int = 0
-    whole: int = 0
-    turn: int = 0
-    keeps: bool = False
-    back: bool = False
+    last_full_ring: int = 0
+    votes_returned: int = 0
+    keeps_vote: bool = False
+    reconnected: bool = False
 
     @property
     def needs_vote(self) -> bool:
         """Whether the node is alone, and so needs the vote."""
-        return self.ring != self.whole
+        return self.ring != self.last_full_ring
 
     @classmethod
     def read(cls, p: Validator, value: Any) -> Ballot:
         """From a report's JSON."""
         raw = p.mapping("ballot", value, 32)
-        ring, whole, turn = (p.integer(n, raw.get(n), 0, MAX_COUNTER) for n in cls._fields[:3])
-        return cls(ring, whole, turn, *(p.boolean(n, raw.get(n)) for n in cls._fields[3:]))
+        ring, full, returned = (p.integer(n, raw.get(n), 0, MAX_COUNTER) for n in cls._fields[:3])
+        return cls(ring, full, returned, *(p.boolean(n, raw.get(n)) for n in cls._fields[3:]))
 
 
 class Vote(NamedTuple):
@@ -46,9 +50,13 @@ class Vote(NamedTuple):
 
     state: str
     ring: int
-    turn: int
+    votes_returned: int
     at_ms: int = 0
 
     def is_for_ballot(self, ballot: Ballot | None) -> bool:
         """Whether it answers what the node asks now."""
-        return ballot is not None and (self.ring, self.turn) == (ballot.ring, ballot.turn)
+        return (
+            ballot is not None
+            and self.ring == ballot.ring
+            and self.votes_returned == ballot.votes_returned
+        )

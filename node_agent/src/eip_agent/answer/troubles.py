@@ -87,9 +87,9 @@ def _of_resources(
             yield f"{name} has failed on this node{_for(answer, f'resource {name}')}"
     for name, raw in resources.items():
         if raw.get("could_run") is False:
-            yield f"Pacemaker could not run {name} on this node: {raw.get('why_not', '')}"
+            yield f"Pacemaker could not run {name} on this node: {raw.get('reason', '')}"
         elif raw.get("next_node") == "":
-            yield f"no node would take {name} over now: {raw.get('why_not', '')}"
+            yield f"no node would take {name} over now: {raw.get('reason', '')}"
 
 
 def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:

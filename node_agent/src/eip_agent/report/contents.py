@@ -117,7 +117,7 @@ def ballot(s: Sight) -> Ballot | None:
 
 def _needs_answer(s: Sight) -> bool:
     said = ballot(s)
-    return said is not None and said.needs_vote and not said.keeps
+    return said is not None and said.needs_vote and not said.keeps_vote
 
 
 def is_heard(s: Sight, settings: Settings) -> bool:

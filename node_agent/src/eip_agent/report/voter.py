@@ -44,7 +44,7 @@ class Lease:
         """Whether the answers let this node vote; `word` is `OPEN` while Corosync is to wait."""
         ballot, status = self.ballot, s.status
         if ring != ballot.ring:
-            ballot = Ballot(ring, ring if whole else ballot.whole)
+            ballot = Ballot(ring, ring if whole else ballot.last_full_ring)
             self._ring_at, self._until = s.now, NEVER
         heard = status.last_reports.get(s.instance_id, (0, 0)) if status else (0, 0)
         if heard >= self._awaited:
@@ -64,11 +64,11 @@ class Lease:
         if word and heard >= self._heard:
             self._until = self._heard_at + LEASE_MS / 1000 if word in (LENT, KEPT) else NEVER
         if word == RECALLED:
-            ballot, self._until = ballot._replace(turn=ballot.turn + 1), NEVER
-        if not ballot.keeps:
+            ballot, self._until = ballot._replace(votes_returned=ballot.votes_returned + 1), NEVER
+        if not ballot.keeps_vote:
             self._keeps_from = next_report
         is_back = word != KEPT and s.now - self._unheard_at < BACK_SECONDS
-        self.ballot = ballot._replace(keeps=word == KEPT, back=is_back)
+        self.ballot = ballot._replace(keeps_vote=word == KEPT, reconnected=is_back)
         casts = s.now < self._until or (word == KEPT and heard >= self._keeps_from)
         may_come = not (casts or whole or is_unheard) and word in ("", LENT, KEPT)
         self.word = OPEN if may_come and s.now - self._ring_at < _OPEN_SECONDS else word

@@ -58,10 +58,10 @@ class _AsIfClaimed(RuleContext):
 def decide_vote(snapshot: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
     """What changes of the answers, or None."""
     own, free = snapshot.verified_nodes.values(), replace(snapshot, votes={})
-    healed = max((n.ballot.whole for n in own if liveness.is_fresh(n, now_ms)), default=0)
+    healed = max((n.ballot.last_full_ring for n in own if liveness.is_fresh(n, now_ms)), default=0)
     # Rings begin anew on a new disk, so those of a node that has never met its peer do not compare.
     fresh = [n for n in own if n.ballot.needs_vote and liveness.is_fresh(n, now_ms)]
-    asking = [n for n in fresh if n.ballot.ring > healed or not n.ballot.whole]
+    asking = [n for n in fresh if n.ballot.ring > healed or not n.ballot.last_full_ring]
     alone = [n for n in own if n in asking or (n.ballot.needs_vote and n.ballot.ring > healed)]
     if not snapshot.addresses or not (asking or snapshot.votes):
         return None
@@ -78,13 +78,13 @@ def decide_vote(snapshot: ClusterState, policy: Policy, now_ms: int) -> VoteDeci
         vote = vote._replace(state=word)
     else:
         has_it = case.holder.interface_id if case.holder else case.address.interface_id
-        asking.sort(key=lambda node: (node.ballot.turn, node.interface_id != has_it))
+        asking.sort(key=lambda node: (node.ballot.votes_returned, node.interface_id != has_it))
         voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
         if voter is None:
             return VoteDecision({}, None, rested_on) if snapshot.votes else None
-        vote = Vote(_term(case, voter), voter.ballot.ring, voter.ballot.turn, now_ms)
+        vote = Vote(_term(case, voter), voter.ballot.ring, voter.ballot.votes_returned, now_ms)
         news = f"{voter.name} gets the third vote: {why}"
-    refused = {n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.turn) for n in asking}
+    refused = {n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.votes_returned) for n in asking}
     votes = {**refused, voter.instance_id: vote}
     return VoteDecision(votes, news, rested_on) if votes != snapshot.votes else None
 
@@ -102,10 +102,10 @@ def _is_out(node: Node) -> bool:
 
 
 def _stands(case: RuleContext, voter: Node) -> bool:
-    """Whether the node may still be casting the vote; only a forced order overrules `keeps`."""
+    """Whether the node may still be casting the vote; only a forced order overrules `keeps_vote`."""
     orders = (address.request for address in case.state.addresses.values())
     is_forced = any(o and o.force and o.target != voter.instance_id for o in orders)
-    is_kept = voter.ballot.keeps and not is_forced
+    is_kept = voter.ballot.keeps_vote and not is_forced
     return not _is_out(voter) and (is_kept or _was_heard(case, voter))
 
 
@@ -125,7 +125,7 @@ def _earned(case: RuleContext, node: Node) -> str | None:
         return f"{holder.name} is off, or has left"
     # Whatever a holder says of its address, it may run more, and is about to ask.
     will_ask = holder and holder.ballot.ring and not holder.ballot.needs_vote
-    if node.ballot.back or (will_ask and not case.is_holder_silent(node)):
+    if node.ballot.reconnected or (will_ask and not case.is_holder_silent(node)):
         return None
     asked = _AsIfClaimed(case.state, case.address, case.policy, case.now_ms, node)
     grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, asked)
@@ -154,7 +154,7 @@ def _is_to_yield(case: RuleContext, voter: Node, vote: Vote, asking: list[Node])
     others = (
         n
         for n in asking
-        if n is not voter and not (n.ballot.turn or case.cannot_take_over_reason(n))
+        if n is not voter and not (n.ballot.votes_returned or case.cannot_take_over_reason(n))
     )
     return bool(is_barred or case.cannot_take_over_reason(voter)) and any(
         _earned(case, node) for node in others
