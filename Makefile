@@ -32,7 +32,7 @@ lab: $(VENV)/.lab packages ## The same on a real Pacemaker cluster, compared wit
 lab-faults: $(VENV)/.lab packages ## Inject random faults into real clusters (root): ROUNDS=100, SEED=1, ARGS="--first 7"
 	@$(PY) -m lab.rounds --rounds $(ROUNDS) --seed $(SEED) $(ARGS)
 
-lab-vote: $(VENV)/.lab packages ## Compare the third vote with two_node on real clusters (root): ROUNDS=50, ARGS="--clusters 2"
+lab-vote: $(VENV)/.lab packages ## Compare the quorum device with two_node on real clusters (root): ROUNDS=50, ARGS="--clusters 2"
 	@env -u PYTHONDONTWRITEBYTECODE $(PY) -m lab.vote --rounds $(ROUNDS) $(ARGS)
 
 troubles: $(VENV)/.lab packages ## Six troubles on a real cluster, as the person on call meets them (root)

@@ -22,7 +22,7 @@ from lab.site import CLUSTER_ID, ROOT, Site, status_of
 
 PAGE, TABLE = ROOT / "docs/troubles.md", "| trouble |"
 AWAY_FILE = "/run/eip-agent/away"
-AWAY_COMMAND = f"sh -c 'echo \"$EIP_SENTENCE|$EIP_COMMAND\" > {AWAY_FILE}'"
+UNREACHABLE_COMMAND = f"sh -c 'echo \"$EIP_MESSAGE|$EIP_COMMAND\" > {AWAY_FILE}'"
 MISSED_SECONDS, PATIENCE_SECONDS = 90, 300
 _PACEMAKER = "$(pidof pacemakerd pacemaker-controld)"
 
@@ -147,7 +147,7 @@ def control_plane_away(it: OnCall) -> None:
         it.site.aws.faults.set("error", service=service, code="ServiceUnavailable", status=503)
     it.until(lambda: it.on(it.standby, f"cat {AWAY_FILE}"), "the node's command")
     sentence, _, command = it.on(it.standby, f"cat {AWAY_FILE}").strip().partition("|")
-    it.arrives("`away_command`", sentence)
+    it.arrives("`unreachable_command`", sentence)
     it.do(f"`{command}`", lambda: print(it.on(it.standby, command)))
     it.until(lambda: time.monotonic() - it.beats[-1] >= MISSED_SECONDS, "no heartbeat")
     it.arrives("pager", f"No heartbeat for {MISSED_SECONDS} s.", it.beats[-1] + MISSED_SECONDS)
@@ -191,7 +191,7 @@ SCENES = {
 
 def play(place: Place, names: list[str]) -> list[OnCall]:
     """Installs the agents and plays these scenes; raises `ClusterError` where one goes wrong."""
-    site, beats, played = install(place, away_command=AWAY_COMMAND), list[float](), []
+    site, beats, played = install(place, unreachable_command=UNREACHABLE_COMMAND), list[float](), []
     site.aws.events.subscribe(
         lambda _, event: (
             beats.append(time.monotonic()) if event["detail-type"] == "Heartbeat" else None

@@ -75,13 +75,13 @@ def run(arguments: argparse.Namespace) -> int:
         arguments.layout,
         str(arguments.new_address_seconds),
         overlay,
-        arguments.third_vote or "",
+        arguments.quorum_device or "",
     )
     began = time.monotonic()
     print(
         f"fault rounds: {len(numbers)} of seed {arguments.seed}; real Pacemaker and Corosync, "
         f"the AWS is embedded; layout {arguments.layout}; overlay address: {overlay}"
-        + (f"; third vote: {arguments.third_vote}" if arguments.third_vote else ""),
+        + (f"; third vote: {arguments.quorum_device}" if arguments.quorum_device else ""),
         flush=True,
     )
     for tool in missing_tools():
@@ -99,7 +99,7 @@ def run(arguments: argparse.Namespace) -> int:
     seconds = time.monotonic() - began
     wrong = sorted(outcome.number for outcome in outcomes if not outcome.ok)
     print(f"\n{show.table(outcomes)}\n")
-    if arguments.third_vote:
+    if arguments.quorum_device:
         print(f"{show.two_copies(outcomes)}\n")
     used = show.count_allowances(outcomes)
     print(*format_usage(Suite.FAULTS, used), "", sep="\n")
@@ -143,7 +143,7 @@ def main() -> int:
     overlay = "an overlay address beside the Elastic IP, and faults of its route tables"
     parser.add_argument("--overlay", action="store_true", help=overlay)
     vote = "two nodes with the third vote and this no-quorum-policy, a database and a clone"
-    parser.add_argument("--third-vote", choices=("freeze", "stop"), help=vote)
+    parser.add_argument("--quorum-device", choices=("freeze", "stop"), help=vote)
     promises = "what readiness, plan and doctor promise on twisted clusters, against a failover"
     parser.add_argument("--promises", action="store_true", help=promises)
     parser.add_argument("--jobs", type=int, default=2, help="clusters at a time")
@@ -153,11 +153,11 @@ def main() -> int:
         "--logs", type=Path, metavar="DIR", help="keep each history, and nodes' logs of violations"
     )
     arguments = parser.parse_args()
-    if arguments.third_vote:
+    if arguments.quorum_device:
         needed = KINDS[arguments.kind].least_nodes if arguments.kind else TWO_NODES
         if arguments.promises or max(needed, arguments.nodes or 0) > TWO_NODES:
             parser.error(
-                "--third-vote plays faults on two nodes. Leave out what needs three, and --promises"
+                "--quorum-device uses two nodes. Omit --promises and faults that need three nodes"
             )
         arguments.nodes = TWO_NODES
     # So that a polite end cleans up like Ctrl-C does, and Ctrl-C works in a background job too.

@@ -47,7 +47,7 @@ class Outcome:
     def replay(self) -> str:
         """The command that plays this one round again."""
         overlay = " --overlay" if self.overlay else ""
-        vote = f" --third-vote {self.third_vote}" if self.third_vote else ""
+        vote = f" --quorum-device {self.third_vote}" if self.third_vote else ""
         arguments = f"--first {self.number} --layout {self.layout}{overlay}{vote} --timeline"
         return f"make lab-faults SEED={self.seed} ROUNDS=1 ARGS='{arguments}'"
 

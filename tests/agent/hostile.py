@@ -224,7 +224,7 @@ def main() -> int:
         node.python = arguments.python
         # As often as the settings allow, so that most of it is answers and not questions.
         node.write_config(
-            status_seconds=0.01, alert_seconds=0.1, claim_seconds=0.1, read_seconds=0.2
+            status_seconds=0.01, fast_report_seconds=0.1, claim_seconds=0.1, read_seconds=0.2
         )
         try:
             node.start()

@@ -59,14 +59,14 @@ def test_the_commands_fit_what_the_cluster_says(
 ) -> None:
     seen = with_view(**{"node_name": "n1", "quorate": True, **view})
     found = advise(known(), seen, links, "eip")
-    assert (found.public_ip, found.pacemaker, found.ec2) == (PUBLIC_IP, pacemaker, ASSOCIATE)
-    assert says in found.holder
+    assert (found.address, found.pacemaker, found.ec2) == (PUBLIC_IP, pacemaker, ASSOCIATE)
+    assert says in found.details
 
 
 def test_whoever_runs_it_now_is_named_and_may_have_it_back() -> None:
     """n1 held it last, as far as this node has read; a person brought it to n2 since."""
     found = advise(known(ME), with_view(node_name="n1", **RUNS_THERE), {2: True}, "eip")
-    assert "n2 runs it now" in found.holder
+    assert "n2 runs it now" in found.details
     assert found.afterwards == "crm_resource --clear --resource web --node n2"
 
 

@@ -175,7 +175,7 @@ def test_a_loss_that_nobody_acted_on_is_over_when_the_address_is_back(node: Fake
     question = b'{"resource":"eip","op":"monitor"}\n'
     wait_until(lambda: ask(node, question)["outcome"] == "lost", "the loss is told")
     node.region.grant(ME)
-    wait_until(lambda: node.status()["addresses"]["eip"]["holder"] == ME, "the return is read")
+    wait_until(lambda: node.status()["addresses"]["eip"]["active_node"] == ME, "the return is read")
     assert node.act("monitor").returncode == 0
     wait_until(lambda: node.region.reports[-1].resources["eip"].state == "started", "it is told")
 
@@ -225,7 +225,7 @@ def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) ->
 
 
 def test_an_alert_makes_the_agent_look_at_once(node: FakeNode) -> None:
-    node.write_config(calm_seconds=60, status_seconds=60)
+    node.write_config(report_seconds=60, status_seconds=60)
     node.start()
     wait_until(lambda: node.region.reports, "it reports")
     alert = Path(__file__).parents[2] / "node_agent/alert/eip-agent-alert"
@@ -238,7 +238,7 @@ def test_an_alert_makes_the_agent_look_at_once(node: FakeNode) -> None:
 
 
 def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNode) -> None:
-    node.write_config(calm_seconds=60)
+    node.write_config(report_seconds=60)
     node.start()
     wait_until(lambda: node.region.reports, "it reports")
     node.write_cluster(links_up=False)

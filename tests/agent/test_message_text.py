@@ -80,7 +80,7 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
     if fault == "no role":
         node.region.metadata_faults = {"security-credentials/": (404, "")}
     # Generous limits keep a busy machine from turning the fault into a timeout.
-    node.write_config(function_url=node.url, connect_seconds=5, read_seconds=10, calm_seconds=20)
+    node.write_config(function_url=node.url, connect_seconds=5, read_seconds=10, report_seconds=20)
     results = {}
     for name, text in {"original": "", **TEXTS}.items():
         replace_text(node, text)

@@ -31,10 +31,18 @@ def test_the_shipped_sample_is_valid_once_the_three_settings_that_it_asks_for_ar
 
 
 def test_every_problem_is_in_one_message(tmp_path: Path) -> None:
-    text = "[agent]\ncalm_seconds = 1\nalert_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
+    text = "[agent]\nreport_seconds = 1\nfast_report_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
     with pytest.raises(SettingsError) as caught:
         load(tmp_path, text, EIP_AGENT_SOCKET="relative")
-    for word in ("cluster_id", "bus", "table", "alert_seconds", "claim_seconds", "foo", "bar"):
+    for word in (
+        "cluster_id",
+        "bus",
+        "table",
+        "fast_report_seconds",
+        "claim_seconds",
+        "foo",
+        "bar",
+    ):
         assert word in str(caught.value)
     assert "socket: 'relative' is not an absolute path" in str(caught.value)
 
@@ -42,12 +50,12 @@ def test_every_problem_is_in_one_message(tmp_path: Path) -> None:
 def test_the_environment_overrides_the_file(tmp_path: Path) -> None:
     settings = load(
         tmp_path,
-        NEEDED + "calm_seconds = 20\n",
-        EIP_AGENT_CALM_SECONDS="30",
+        NEEDED + "report_seconds = 20\n",
+        EIP_AGENT_REPORT_SECONDS="30",
         EIP_AGENT_RESOURCES="eip, web",
         AWS_EC2_METADATA_SERVICE_ENDPOINT="http://127.0.0.1:9",
     )
-    assert (settings.calm_seconds, settings.resources) == (30.0, ("eip", "web"))
+    assert (settings.report_seconds, settings.resources) == (30.0, ("eip", "web"))
     assert settings.metadata_endpoint == "http://127.0.0.1:9"
 
 
@@ -82,8 +90,8 @@ def test_each_service_may_have_an_endpoint_of_its_own(tmp_path: Path) -> None:
         ("metadata_endpoint = 169.254.169.254", "metadata_endpoint: '169.254.169.254' is not"),
         ("resources = a b a", "resources: 'a' is named twice"),
         ("resources =", "resources: it names 0, and 1 to "),
-        ("alert_seconds = 10", "alert_seconds: 10 is not less than calm_seconds, 10"),
-        ("claim_seconds = 2", "claim_seconds: 2 is more than alert_seconds, 1"),
+        ("fast_report_seconds = 10", "fast_report_seconds: 10 is not less than report_seconds, 10"),
+        ("claim_seconds = 2", "claim_seconds: 2 is more than fast_report_seconds, 1"),
         ("claim_seconds = 0.01", "claim_seconds: 0.01 is less than 0.1"),
         ("read_seconds = 9.9", "connect_seconds + read_seconds: 10.4 is not less than"),
         ("socket = run/x", "socket: 'run/x' is not an absolute path"),
@@ -132,7 +140,7 @@ def test_health_checks_are_read(tmp_path: Path) -> None:
         "resources = a a",
         "resources = a/b",
         "node_name = ../x",
-        "calm_seconds = 301",
+        "report_seconds = 301",
         "claim_seconds = 0.01",
         "read_seconds = 9.9",
         f"socket = /{'x' * 120}",

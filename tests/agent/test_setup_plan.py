@@ -14,12 +14,12 @@ from eip_agent.setup.plan import Plan, RefusedError
 from eip_agent.setup.steps import ElsewhereError, Situation
 
 ELASTIC = {
-    "public_ip": "203.0.113.1",
+    "address": "203.0.113.1",
     "allocation_id": "eipalloc-1",
     "private_ip_index": 0,
-    "holder": "",
+    "active_node": "",
 }
-OVERLAY = {"public_ip": "10.99.0.10", "allocation_id": "rtb-1,rtb-2:10.99.0.10/32", "holder": ""}
+OVERLAY = {"address": "10.99.0.10", "allocation_id": "rtb-1,rtb-2:10.99.0.10/32", "active_node": ""}
 ALERT = '<alerts><alert id="a" path="/usr/lib/eip-agent/eip-agent-alert"/></alerts>'
 
 

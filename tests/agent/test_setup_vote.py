@@ -1,4 +1,4 @@
-"""`setup --third-vote` with Pacemaker's real tools on a file, and a fake Corosync."""
+"""`setup --quorum-device` with Pacemaker's real tools on a file, and a fake Corosync."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class FakeNode:
         (self.folder / "quorum").write_text(f"Flags: {flags}\n{''.join(rows)}")
 
     def setup(self, policy: str = "freeze") -> tuple[int, str]:
-        asked = Namespace(shell="pcs", leave=None, yes=True, third_vote=policy)  # noqa: S604
+        asked = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
         status = command.setup(vote.ThirdVote, Settings(), asked)
         return status, "".join(self._capsys.readouterr())
 

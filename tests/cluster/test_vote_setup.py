@@ -1,4 +1,4 @@
-"""`eip-agent setup --third-vote` and the way back, on a running cluster that has no pcsd."""
+"""`eip-agent setup --quorum-device` and the way back, on a running cluster that has no pcsd."""
 
 from __future__ import annotations
 
@@ -61,13 +61,13 @@ def web() -> Iterator[Voting]:
 
 
 def test_without_yes_it_only_shows_the_change(web: Voting) -> None:
-    said = web.setup("n1", "--third-vote", status=2)
+    said = web.setup("n1", "--quorum-device", status=2)
     assert "\n-  two_node: 1\n+  device {\n" in said
     assert web.state() == web.first
 
 
 def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> None:
-    said = web.setup("n1", "--third-vote", "--yes", status=75)
+    said = web.setup("n1", "--quorum-device", "--yes", status=75)
     assert said.endswith("Type the same command on n2.\n")
     assert all("2Node" in web.flags(node) for node in web.cluster.nodes)
     assert web.state()[1:] == web.first[1:]
@@ -76,25 +76,25 @@ def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> 
 
 
 def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> None:
-    said = web.setup("n2", "--third-vote", "--yes")
+    said = web.setup("n2", "--quorum-device", "--yes")
     assert "each node that runs casts it" in said
     assert "\nfailure" not in said
     assert [web.flags(node) for node in web.cluster.nodes] == [{"Quorate", "Qdevice"}] * 2
     one, other, policy, constraints = web.state()
     assert (one, policy, OUTVOTED in constraints) == (other, "freeze", True)
-    assert web.setup("n1", "--third-vote", "--yes").startswith("Nothing to change.")
+    assert web.setup("n1", "--quorum-device", "--yes").startswith("Nothing to change.")
     web.assert_undisturbed()
 
 
 def test_the_doctor_misses_the_unit_that_pcs_needs(web: Voting) -> None:
     web.cluster.run("n1", ["rm", UNIT])
     assert UNIT in web.type_on("n1", "eip-agent", "doctor")[1]
-    assert "\nfailure" not in web.setup("n1", "--third-vote", "--yes")
+    assert "\nfailure" not in web.setup("n1", "--quorum-device", "--yes")
 
 
 def test_nobody_leaves_a_cluster_that_counts_on_the_vote(web: Voting) -> None:
     said = web.setup("n1", "--leave", "nothing", "--yes", status=1)
-    assert said.endswith("Type: eip-agent setup --third-vote off\n")
+    assert said.endswith("Type: eip-agent setup --quorum-device off\n")
 
 
 def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:
@@ -106,11 +106,11 @@ def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:
 
 
 def test_the_way_back_needs_no_aws_and_stops_no_service(web: Voting) -> None:
-    web.setup("n2", "--third-vote", "off", "--yes")
+    web.setup("n2", "--quorum-device", "off", "--yes")
     assert ["2Node" in web.flags(node) for node in web.cluster.nodes] == [False, True]
     web.assert_undisturbed()
-    web.setup("n1", "--third-vote", "off", "--yes")
+    web.setup("n1", "--quorum-device", "off", "--yes")
     assert all("2Node" in web.flags(node) for node in web.cluster.nodes)
     assert web.state() == web.first
-    assert web.setup("n2", "--third-vote", "off") == "Nothing to change.\n"
+    assert web.setup("n2", "--quorum-device", "off") == "Nothing to change.\n"
     web.assert_undisturbed()

@@ -507,7 +507,7 @@ def test_the_summary_counts_each_excuse_for_two_copies() -> None:
         "cut off, and no answer from AWS 2 times, 11.2 s at most",
         "the loser learns it and stops 2 times, 3.8 s at most",
     ]
-    assert "--third-vote freeze" in outcome.replay
+    assert "--quorum-device freeze" in outcome.replay
 
 
 def test_the_timeline_tells_everything_in_the_order_of_time() -> None:

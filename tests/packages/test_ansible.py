@@ -42,7 +42,7 @@ SETTINGS = {
     "eip_agent_bus": "bus",
     "eip_agent_table": "table",
     "eip_agent_function_url": "none",
-    "eip_agent_settings": {"calm_seconds": 9},
+    "eip_agent_settings": {"report_seconds": 9},
     "eip_agent_pacemaker": False,
 }
 PREPARE = """
@@ -137,7 +137,7 @@ def test_it_installs_and_configures_all_and_the_second_run_changes_nothing(
     assert machine.run("systemctl", "is-enabled", "eip-agent").stdout == "enabled\n"
     settings = machine.run("cat", "/etc/eip-agent/eip-agent.conf").stdout
     assert "cluster_id = web\n" in settings
-    assert "calm_seconds = 9\n" in settings
+    assert "report_seconds = 9\n" in settings
 
 
 def test_no_user_can_swap_the_package_that_root_installs(machine: Booted) -> None:

@@ -149,7 +149,7 @@ def test_it_finds_a_python_of_another_name_or_says_which_to_install(machine: Thr
 def test_the_operators_lines_stay(machine: Throwaway) -> None:
     machine.boot_systemd()
     done(machine, installer.installer(WEB))
-    mine = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; why\ncalm_seconds = 7\n{}"
+    mine = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; why\nreport_seconds = 7\n{}"
     machine.path(CONFIG).write_text(mine.format("resources = a\n  b", "bus = old"))
     machine.run("sh", "-c", f"chgrp haclient {CONFIG}; chmod 640 {CONFIG}")
     machine.asked_of_systemd()
@@ -161,7 +161,7 @@ def test_the_operators_lines_stay(machine: Throwaway) -> None:
 
 def test_a_wrong_or_hostile_setting_changes_nothing(machine: Throwaway) -> None:
     for wrong, why in (
-        ({"bus": "b\naway_command = /bin/evil"}, "on one line"),
+        ({"bus": "b\nunreachable_command = /bin/evil"}, "on one line"),
         ({"bus": "'; touch /evil; '$(touch /evil)"}, "is not the name or the ARN"),
         ({"[other]": "x"}, "on one line"),
         ({"colour": "red"}, "no such setting"),

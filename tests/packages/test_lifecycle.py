@@ -144,7 +144,7 @@ def test_a_removal_is_refused_while_corosync_counts_on_the_vote(
     command = (*(DPKG if manager == "deb" else RPM), *_erase(manager))
     refused = machine.run(*command, check=False)
     assert refused.returncode != 0
-    assert "--third-vote off" in refused.stderr
+    assert "--quorum-device off" in refused.stderr
     conf.write_text("# model: eip_arbiter\n")
     machine.run(*command)
 

@@ -51,7 +51,7 @@ def main() -> int:
     parser.add_argument("--mutants", action="store_true", help="plant bugs and see them caught")
     parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
     parser.add_argument("--challenge-timeout-ms", type=int, help="how docs/timing.md chose it")
-    parser.add_argument("--calm-seconds", type=float, help="how docs/cost.md chose them")
+    parser.add_argument("--report-seconds", type=float, help="how docs/cost.md chose them")
     parser.add_argument("--only", default="", help="mutants whose name has this in it")
     parser.add_argument(
         "--digests",
@@ -79,7 +79,7 @@ def main() -> int:
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
     chosen = {
         "challenge_timeout_ms": arguments.challenge_timeout_ms,
-        "calm_seconds": arguments.calm_seconds,
+        "report_seconds": arguments.report_seconds,
     }
     changes = {name: value for name, value in chosen.items() if value is not None}
     make = functools.partial(

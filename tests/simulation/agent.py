@@ -48,7 +48,7 @@ class AgentProcess:
             function_url="https://function.example" if node.region.has_url else "",
             resources=node.watched,
             node_name=node.said_name,
-            calm_seconds=node.region.calm_seconds,
+            report_seconds=node.region.report_seconds,
         )
         self._server = FakeServer()
         self._agent: Agent

@@ -88,7 +88,7 @@ def order_is_not_followed() -> list[Patch]:
 @mutant
 def no_alert_cadence() -> list[Patch]:
     """An agent that lost sight of a peer goes on at calm cadence."""
-    return [(contents, "cadence_seconds", lambda s, settings, *rest: settings.calm_seconds)]
+    return [(contents, "cadence_seconds", lambda s, settings, *rest: settings.report_seconds)]
 
 
 @mutant

@@ -111,7 +111,7 @@ class Region:
         self.has_url = False
         self.newer = ""
         self.move_seconds = (0.2, 0.9)
-        self.calm_seconds = Settings().calm_seconds
+        self.report_seconds = Settings().report_seconds
         self._number = 0
         self._kept_back: dict[str, Callable[[], None] | None] = {}
         self._held: dict[str, list[Callable[[], None]]] = {}

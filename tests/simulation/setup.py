@@ -83,7 +83,7 @@ class Setup:
     `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
     `lasting`: a few faults begin and stay, and EC2 takes a second for a move.
     `newer`: which part is of the next version, if any. `strangers`: the node names of another
-    Corosync cluster, whose instances have the first cluster's tag. `calm_seconds`: the agent's
+    Corosync cluster, whose instances have the first cluster's tag. `report_seconds`: the agent's
     report interval in an experiment; None leaves the agent's default in force.
     """
 
@@ -97,7 +97,7 @@ class Setup:
     serial: bool
     calm_from: float
     challenge_timeout_ms: int = 3_000
-    calm_seconds: float | None = None
+    report_seconds: float | None = None
     blocks: bool = True
     plain: bool = False
     later: bool = False
@@ -116,7 +116,7 @@ class Setup:
     @property
     def heartbeat_limit_seconds(self) -> float:
         """Return the report interval that the checks assume, never the agent's own default."""
-        return self.calm_seconds or Limit.HEARTBEAT.seconds
+        return self.report_seconds or Limit.HEARTBEAT.seconds
 
 
 def make_setup(seed: int) -> Setup:

@@ -219,8 +219,8 @@ class World:
             self.region.move_seconds = (0.5, 1.5)
         self.region.has_url = setup.second_way
         self.region.newer = setup.newer
-        if setup.calm_seconds is not None:
-            self.region.calm_seconds = setup.calm_seconds
+        if setup.report_seconds is not None:
+            self.region.report_seconds = setup.report_seconds
         if setup.public_ways:
             self.region.ec2.told = PublicWays(self.clusters, setup.seed).landed
         self.ended = False

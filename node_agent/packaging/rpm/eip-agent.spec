@@ -70,7 +70,7 @@ fi
 %preun
 [ "$1" = 0 ] || exit 0
 if grep -qs '^[[:space:]]*model:[[:space:]]*eip_arbiter' /etc/corosync/corosync.conf; then
-    echo "eip-agent: Corosync counts on its vote; first type: eip-agent setup --third-vote off" >&2
+    echo "eip-agent: Corosync counts on its vote; first type: eip-agent setup --quorum-device off" >&2
     exit 1
 fi
 for mark in /run/resource-agents/eip-arbiter-*.state; do

@@ -54,7 +54,7 @@ def main() -> int:
     way = setup.add_mutually_exclusive_group()
     policies = ["freeze", "stop", "off"]
     way.add_argument(
-        "--third-vote",
+        "--quorum-device",
         nargs="?",
         const="freeze",
         choices=policies,
@@ -113,8 +113,8 @@ def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
     from eip_agent.setup.command import Setup, setup  # noqa: PLC0415 - not for the service
     from eip_agent.setup.vote import ThirdVote  # noqa: PLC0415
 
-    status = setup(ThirdVote if arguments.third_vote else Setup, settings, arguments)
-    if status == 0 and arguments.leave is None and arguments.third_vote != "off":
+    status = setup(ThirdVote if arguments.quorum_device else Setup, settings, arguments)
+    if status == 0 and arguments.leave is None and arguments.quorum_device != "off":
         _doctor(arguments)
     return status
 

@@ -162,7 +162,7 @@ class Agent:
             (self._health.step, never),
             (self._outlook.step, board.outlook_wake),
             (self._keeper.step, never),
-            *([(self._away.step, never)] if self._settings.away_command else []),
+            *([(self._away.step, never)] if self._settings.unreachable_command else []),
         ):
             self._system.start_thread(partial(_repeat, step, wake))
 
@@ -215,7 +215,7 @@ class Agent:
         self._introduction.step(s)
         if s.orders:
             return self._settings.claim_seconds
-        is_calm = not owed and self._board.cadence_seconds >= self._settings.calm_seconds
+        is_calm = not owed and self._board.cadence_seconds >= self._settings.report_seconds
         return _CALM_FOLLOW_UP_SECONDS if is_calm else _FOLLOW_UP_SECONDS
 
 

@@ -94,8 +94,8 @@ class Settings:
     function_url: str = _checked("", _URL.match, f"{_AN_URL}, nor {NO_URL}")
     resources: tuple[str, ...] = _checked(("eip",), NAME_PATTERN.match, _A_NAME)
     node_name: str = _checked("", NAME_PATTERN.match, _A_NAME)
-    calm_seconds: float = 10.0
-    alert_seconds: float = 1.0
+    report_seconds: float = 10.0
+    fast_report_seconds: float = 1.0
     claim_seconds: float = 0.25
     status_seconds: float = 5.0
     link_seconds: float = 0.25
@@ -122,7 +122,7 @@ class Settings:
     attrd_updater: str = _checked("attrd_updater", _is_command, _A_COMMAND)
     crm_node: str = _checked("crm_node", _is_command, _A_COMMAND)
     systemctl: str = _checked("systemctl", _is_command, _A_COMMAND)
-    away_command: str = _checked("", _is_command, _A_COMMAND)
+    unreachable_command: str = _checked("", _is_command, _A_COMMAND)
     metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
 
@@ -216,7 +216,7 @@ def _missing(s: Settings) -> list[str]:
 
 def _unfitting(s: Settings) -> list[str]:
     """What values cannot be together, or by their size."""
-    calm, alert, claim = s.calm_seconds, s.alert_seconds, s.claim_seconds
+    calm, alert, claim = s.report_seconds, s.fast_report_seconds, s.claim_seconds
     call = s.connect_seconds + s.read_seconds
     checks = len(s.health_units + s.health_tcp + s.health_http)
     watched = f"resources: it names {len(s.resources)}, and 1 to {MAX_RESOURCES} are allowed"
@@ -226,12 +226,15 @@ def _unfitting(s: Settings) -> list[str]:
     problems = [
         (not 0 < len(s.resources) <= MAX_RESOURCES, watched),
         *((True, f"resources: {name!r} is named twice") for name in twice),
-        (alert >= calm, f"alert_seconds: {alert:g} is not less than calm_seconds, {calm:g}"),
-        (claim > alert, f"claim_seconds: {claim:g} is more than alert_seconds, {alert:g}"),
+        (
+            alert >= calm,
+            f"fast_report_seconds: {alert:g} is not less than report_seconds, {calm:g}",
+        ),
+        (claim > alert, f"claim_seconds: {claim:g} is more than fast_report_seconds, {alert:g}"),
         (claim < _LEAST_CLAIM, f"claim_seconds: {claim:g} is less than {_LEAST_CLAIM:g}"),
         (
             call >= calm,
-            f"connect_seconds + read_seconds: {call:g} is not less than calm_seconds, {calm:g}",
+            f"connect_seconds + read_seconds: {call:g} is not less than report_seconds, {calm:g}",
         ),
         (len(os.fsencode(s.socket)) > _MAX_SOCKET_PATH, too_long),
         (checks > _MAX_CHECKS, health),

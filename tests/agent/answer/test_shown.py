@@ -24,7 +24,7 @@ def answer(**changes: Any) -> dict[str, Any]:
         "seq": 9,
         "cause": "claim",
     }
-    address = {"public_ip": "203.0.113.7", "holder": "i-2", "term": 3, "phase": "settled"}
+    address = {"address": "203.0.113.7", "active_node": "i-2", "term": 3, "phase": "settled"}
     said = {
         "version": "1.0",
         "report": report,

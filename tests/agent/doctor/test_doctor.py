@@ -148,7 +148,7 @@ def test_the_doctor_says_where_the_way_to_aws_ends(node: FakeNode) -> None:
 
 
 def test_the_doctor_reads_wrong_settings_as_a_finding(node: FakeNode) -> None:
-    done = examined(node, "--json", calm_seconds="x")
+    done = examined(node, "--json", report_seconds="x")
     assert done.returncode == 1
     assert levels(done)["Settings"] == "failure"
     assert levels(done)["Corosync token"] == "ok"

@@ -60,10 +60,10 @@ def test_it_says_where_the_vote_is_away_and_does_not_advise_two_node(
 @pytest.mark.parametrize(
     ("cmap", "policy", "bans", "command"),
     [
-        (VOTING, "ignore", True, "--third-vote"),
-        (VOTING, "freeze", False, "--third-vote"),
+        (VOTING, "ignore", True, "--quorum-device"),
+        (VOTING, "freeze", False, "--quorum-device"),
         (edited(VOTING, "timeout (u32) = 3000", "timeout (u32) = 30000"), "stop", True, "-vote"),
-        (f"{VOTING}\nnodelist.node.2.nodeid (u32) = 3\n", "freeze", True, "--third-vote off"),
+        (f"{VOTING}\nnodelist.node.2.nodeid (u32) = 3\n", "freeze", True, "--quorum-device off"),
     ],
     ids=["ignore", "no constraint", "sync_timeout", "three nodes"],
 )

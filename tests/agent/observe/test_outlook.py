@@ -180,7 +180,7 @@ def test_a_claim_goes_first(asked: Asked) -> None:
     asked.shows("the other node is lost")
     asked.board.cadence_seconds = Settings().claim_seconds
     assert asked.for_seconds(20) == []
-    asked.board.cadence_seconds = Settings().calm_seconds
+    asked.board.cadence_seconds = Settings().report_seconds
     assert asked.for_seconds(20) == [0]
 
 

@@ -119,12 +119,12 @@ def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_an
     """A copy that was granted by the metadata service's word alone ends by that word alone."""
     reader.answer, reader.status = HERE, status("i-1")
     reader.watchers.read_status()
-    assert reader.watchers.ask_metadata() == Settings().calm_seconds
+    assert reader.watchers.ask_metadata() == Settings().report_seconds
     reader.board.metadata_wake.clear()
     reader.now, reader.status = reader.now + 1.0, status(PEER)
     reader.watchers.read_status()
     assert reader.board.metadata_wake.is_set(), "at once"
-    assert reader.watchers.ask_metadata() == Settings().alert_seconds
+    assert reader.watchers.ask_metadata() == Settings().fast_report_seconds
 
 
 def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -> None:
@@ -176,8 +176,8 @@ def test_a_start_sees_its_address_come_only_after_it_saw_it_absent(reader: Reade
 
 def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> None:
     """Its target takes back what Pacemaker was asked, as soon as the order is over."""
-    reader.board.cadence_seconds = Settings().calm_seconds
+    reader.board.cadence_seconds = Settings().report_seconds
     reader.status = status(PEER)
     assert reader.watchers.read_status() == Settings().status_seconds
     reader.status = status(PEER, request_id="ops-1", request_target="i-1")
-    assert reader.watchers.read_status() == Settings().alert_seconds
+    assert reader.watchers.read_status() == Settings().fast_report_seconds

@@ -20,7 +20,7 @@ class Node:
 
     def start(self) -> None:
         script = f"cd {self.folder} && [ ! -e broken ] && echo $EIP_EVENT $EIP_COMMAND >> told"
-        settings = Settings(cluster_id="web", away_command=f"sh -c '{script}'")
+        settings = Settings(cluster_id="web", unreachable_command=f"sh -c '{script}'")
         self.board = Board("n1", "i-1", Words(str(self.folder)), lambda *_, **__: None)
         self.away = Away(self.board, settings, lambda *_, **__: None)
 
@@ -38,7 +38,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     return Node(tmp_path, monkeypatch)
 
 
-AWAY, BACK = "away eip-agent break-glass", "back eip-agent status"
+AWAY, BACK = "unreachable eip-agent break-glass", "reachable eip-agent status"
 
 
 def test_it_is_told_within_90_s_once_and_its_end_too(node: Node) -> None:

@@ -45,7 +45,7 @@ class Node:
 
     def __init__(self, folder: Path) -> None:
         self.sent = Sent()
-        self.settings = Settings(cluster_id="classic", node_name="n1", calm_seconds=7.0)
+        self.settings = Settings(cluster_id="classic", node_name="n1", report_seconds=7.0)
         self.board = Board("n1", ME, Words(str(folder)), self._say)
         self.reporter = Reporter(
             self.board,

@@ -107,7 +107,14 @@ def test_nobody_speaks_for_a_node_but_itself(cluster: Cluster, principal: str) -
 
 
 @pytest.mark.parametrize(
-    "body", [{}, {"schema_version": 1}, {"schema_version": 2}, {"schema_version": 3}, {"schema_version": 99}]
+    "body",
+    [
+        {},
+        {"schema_version": 1},
+        {"schema_version": 2},
+        {"schema_version": 3},
+        {"schema_version": 99},
+    ],
 )
 def test_what_is_no_report_is_refused_with_its_reason(
     cluster: Cluster, body: dict[str, Any]

@@ -54,7 +54,11 @@ CASES = {
     "the holder's agent is old": (snapshot(holding(), asking()), None, None),
     "the holder is silent": (SILENT, None, LENT),
     "but not for 2.5 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_500)), None, None),
-    "but AWS was away": (snapshot(dead(), asking(ballot=ALONE._replace(reconnected=True))), None, None),
+    "but AWS was away": (
+        snapshot(dead(), asking(ballot=ALONE._replace(reconnected=True))),
+        None,
+        None,
+    ),
     "but it is paused": (replace(SILENT, paused_until_ms=NOW + 1), None, None),
     "but n2 is nofailover": (snapshot(dead(), replace(asking(), nofailover=True)), None, None),
     "EC2 calls the holder off": (snapshot(going("stopped", holding()), asking()), None, KEPT),

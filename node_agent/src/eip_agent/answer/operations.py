@@ -289,7 +289,7 @@ class Operations:
             },
             "endangered": status.endangered.get(s.instance_id, "") if status else "",
             "links": s.links,
-            "words": {name: dataclasses.asdict(word) for name, word in s.words.items()},
+            "words": {name: _format_last_action(word) for name, word in s.words.items()},
             "refused_starts": self._clean_up.resources,
             "failing_checks": self._health.failing,
         }
@@ -311,20 +311,26 @@ def _seconds(timeout_ms: Any) -> float:
     return _DEFAULT_START_SECONDS
 
 
+def _format_last_action(word: Word) -> dict[str, Any]:
+    """Return the resource agent's last action for `status --json`."""
+    fields = dataclasses.asdict(word)
+    return {"address": fields.pop("public_ip"), **fields}
+
+
 def _format_address(address: AddressStatus) -> dict[str, Any]:
     """Return an address for `status --json`, with keys that do not depend on Python names."""
     return {
         "resource": address.resource,
-        "public_ip": address.ip,
-        "holder": address.holder,
+        "address": address.ip,
+        "active_node": address.holder,
         "term": address.term,
         "phase": address.phase,
-        "order_id": address.request_id,
-        "order_target": address.request_target,
-        "order_until_ms": address.request_until_ms,
-        "order_force": address.request_force,
+        "request_id": address.request_id,
+        "request_target": address.request_target,
+        "request_until_ms": address.request_until_ms,
+        "request_force": address.request_force,
         "private_ip_index": address.private_ip_index,
         "allocation_id": address.allocation_id,
-        "answers": dict(address.replies),
+        "replies": dict(address.replies),
         "target_stopped": address.target_stopped,
     }

@@ -63,9 +63,9 @@ def _answered(answer: Mapping[str, Any]) -> list[str]:
     age = answer["status_age_seconds"]
     lines = ["state read   " + ("never" if age is None else f"{age} s ago")]
     for name, raw in answer["addresses"].items():
-        holder = answer["node_names"].get(raw["holder"], raw["holder"]) or "no node"
+        holder = answer["node_names"].get(raw["active_node"], raw["active_node"]) or "no node"
         where = "on" if raw["phase"] == SETTLED else "moving to"
-        lines.append(f"{_INDENT}{name}: {raw['public_ip']} is {where} {holder}")
+        lines.append(f"{_INDENT}{name}: {raw['address']} is {where} {holder}")
     return lines
 
 

@@ -43,9 +43,9 @@ class Advice:
     """What is known of one address, and the commands that bring it here; "" for none."""
 
     resource: str
-    public_ip: str
+    address: str
     known: str
-    holder: str
+    details: str
     pacemaker: str = ""
     ec2: str = ""
     then: str = ""
@@ -242,8 +242,8 @@ _ABOUT: Mapping[bool | None, str] = {
 def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
     lines = [f"What {node} knows of cluster {cluster} is {span(age)} old."]
     for each in advice:
-        lines += ["", f"{each.public_ip or 'No address'} ({each.resource}): {each.known}"]
-        lines += [f"  {each.holder}"] if each.holder else []
+        lines += ["", f"{each.address or 'No address'} ({each.resource}): {each.known}"]
+        lines += [f"  {each.details}"] if each.details else []
         if each.ec2:
             lines += [f"  To bring it to {node}:"]
         if each.ec2 and not each.pacemaker:

@@ -58,7 +58,7 @@ def without_vote(quorum: str) -> list[str]:
 
 
 def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
-    check, command = "Third vote", "eip-agent setup --third-vote"
+    check, command = "Third vote", "eip-agent setup --quorum-device"
     if away := " and ".join(without_vote(quorum)):
         todo = f"start eip-agent there and let it reach a current arbiter, or type: {command} off"
         yield failure(check, f"Do not stop a node now: the third vote is away on {away}", todo)

@@ -93,7 +93,7 @@ def _about_the_cluster(
 def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
     """By resource, the node that holds its address as the running agent knows it."""
     names, addresses = answer.get("node_names", {}), answer.get("addresses", {})
-    return {name: str(names.get(raw["holder"], "")) for name, raw in addresses.items()}
+    return {name: str(names.get(raw["active_node"], "")) for name, raw in addresses.items()}
 
 
 def _ask(program: str, *arguments: str) -> str:

@@ -112,7 +112,7 @@ class Outlook:
         if self._asked_in_state == "standby" and s.pacemaker.state == "online":
             acts = False
         # A claim needs the processor more; it is repeated at that cadence for half a minute only.
-        acts = acts or self._board.cadence_seconds < self._settings.alert_seconds
+        acts = acts or self._board.cadence_seconds < self._settings.fast_report_seconds
         if s.pacemaker.state in SETTLED_STATES and not acts:
             self._look_at_votes(now)
             self._look_at_version(now)

@@ -48,7 +48,7 @@ class Watchers:
         self._asking_corosync = Outcome("Asking Corosync for its links", say, board.system)
         self._quorum = QuorumMode(settings, say, board.system)
         self._probes = Probes(settings, board.system)
-        self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.calm_seconds)
+        self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER
         self.state = State(board, settings, say)
@@ -100,7 +100,7 @@ class Watchers:
         meets = (
             len(seen.instances) < len(seen.members) and began - self._joined_at < SETTLING_SECONDS
         )
-        return _TROUBLED_SECONDS if troubled or meets else self._settings.calm_seconds
+        return _TROUBLED_SECONDS if troubled or meets else self._settings.report_seconds
 
     def _note_reading(self, seen: PacemakerView, *, gone: bool) -> None:
         if seen.state == "unknown":
@@ -227,8 +227,8 @@ class Watchers:
             return _STATUS_STARTING_SECONDS
         # What an order had Pacemaker do is taken back once it is over.
         ordered = self._board.glance().orders
-        calm = not ordered and self._board.cadence_seconds >= self._settings.calm_seconds
-        return self._settings.status_seconds if calm else self._settings.alert_seconds
+        calm = not ordered and self._board.cadence_seconds >= self._settings.report_seconds
+        return self._settings.status_seconds if calm else self._settings.fast_report_seconds
 
     def refresh_credentials(self) -> float:
         """Renew the role's credentials if they are missing or expire soon.
@@ -240,9 +240,9 @@ class Watchers:
             self._sources.keyring.refresh()
         except ExchangeError as error:
             self._board.refreshing_credentials.failed(error.code, str(error))
-            return self._settings.alert_seconds
+            return self._settings.fast_report_seconds
         self._board.refreshing_credentials.succeeded()
-        return self._settings.calm_seconds
+        return self._settings.report_seconds
 
     def ask_metadata(self) -> float:
         """Read the public addresses of this instance from IMDS."""
@@ -264,7 +264,7 @@ class Watchers:
         fresh = any(s.now - word.associated_at < _FRESH_GRANT_SECONDS for word in s.words.values())
         odd = ips is None or absent or _is_missed(s, ips) or _is_disputed(s)
         near = fresh or _starting(s) or odd
-        return self._settings.alert_seconds if near else self._settings.calm_seconds
+        return self._settings.fast_report_seconds if near else self._settings.report_seconds
 
 
 def _starting(s: Sight) -> bool:

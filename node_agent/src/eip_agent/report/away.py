@@ -18,12 +18,12 @@ _NOTE = "away", "arbiter"
 
 
 class Away:
-    """Runs `away_command` when this node's reports stop showing in the state, and after that."""
+    """Runs `unreachable_command` when the arbiter becomes unreachable, and when it recovers."""
 
     def __init__(self, board: Board, settings: Settings, say: Say) -> None:
         self._board, self._settings, self._say = board, settings, say
         self._began_at, self._is_told = board.system.monotonic(), board.words.has_note(*_NOTE)
-        self._seconds = max(AWAY_SECONDS, 3 * settings.calm_seconds)
+        self._seconds = max(AWAY_SECONDS, 3 * settings.report_seconds)
 
     def step(self) -> float:
         """One look; returns the seconds until the next. A command that fails is run again."""
@@ -37,15 +37,15 @@ class Away:
         sentence = f"{s.node_name} cannot reach the arbiter: {cluster} may have no automatic"
         sentence += " failover. A service that runs keeps running."
         told = {
-            "EIP_EVENT": "away" if is_away else "back",
-            "EIP_KEY": f"{cluster}/{s.instance_id}/away",
-            "EIP_SENTENCE": sentence if is_away else f"{s.node_name} reaches the arbiter again.",
+            "EIP_EVENT": "unreachable" if is_away else "reachable",
+            "EIP_KEY": f"{cluster}/{s.instance_id}/unreachable",
+            "EIP_MESSAGE": sentence if is_away else f"{s.node_name} reaches the arbiter again.",
             "EIP_COMMAND": "eip-agent break-glass" if is_away else "eip-agent status",
         }
-        command = shlex.split(self._settings.away_command)
+        command = shlex.split(self._settings.unreachable_command)
         done = self._board.system.run(command, ATTEMPT_SECONDS, told)
         if done.status != 0:
-            self._say("`away_command` failed", priority=LOG_WARNING, reason=done.trouble())
+            self._say("`unreachable_command` failed", priority=LOG_WARNING, reason=done.trouble())
             return _AGAIN_SECONDS
         self._is_told = is_away
         (self._board.words.leave_note if is_away else self._board.words.drop_note)(*_NOTE)

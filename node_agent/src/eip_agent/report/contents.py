@@ -77,13 +77,13 @@ def cadence_seconds(
     if s.vote == OPEN or (pending and pending_seconds < URGENT_SECONDS):
         return settings.claim_seconds
     if _needs_answer(s) or (pending and pending_seconds < PRESSING_SECONDS):
-        return settings.alert_seconds
+        return settings.fast_report_seconds
     # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
     unseen = s.pacemaker_trouble or s.links_unread
     troubled = s.pacemaker.state in ("unknown", "pending") or unseen
     is_missed = any(_is_missed(s, name) for name in s.owed)
     alert = suspects or _is_challenged(s) or troubled or is_missed
-    return settings.alert_seconds if alert else settings.calm_seconds
+    return settings.fast_report_seconds if alert else settings.report_seconds
 
 
 def is_urgent(s: Sight, report: NodeReport) -> bool:
@@ -122,7 +122,7 @@ def _needs_answer(s: Sight) -> bool:
 
 def is_heard(s: Sight, settings: Settings) -> bool:
     """Whether this node's reports have lately been seen to arrive in the state."""
-    echo_seconds = settings.calm_seconds + DELIVERY_SECONDS + settings.status_seconds
+    echo_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
     return s.now - s.advanced_at.get(s.instance_id, NEVER) < echo_seconds
 
 

@@ -108,7 +108,7 @@ class Reporter:
     def shut_down(self, *, left: bool = False) -> None:
         """Sends a last report; nothing is released, as Pacemaker has not stopped anything."""
         with self._board.changed:
-            calm_ms = int(self._settings.calm_seconds * 1000)
+            calm_ms = int(self._settings.report_seconds * 1000)
             report = self._draft(self._board.sight())
             last = dataclasses.replace(report, cause="shutdown", next_report_within_ms=calm_ms)
             self._send(dataclasses.replace(last, left=left), urgent=False)
@@ -117,7 +117,7 @@ class Reporter:
     def _due_at(self) -> float:
         within = 0.0 if self.last is None else self.last.next_report_within_ms / 1000
         if self._board.publish_trouble:
-            within = min(within, self._settings.alert_seconds)
+            within = min(within, self._settings.fast_report_seconds)
         return self._sent_at + within
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:

@@ -99,7 +99,7 @@ class Setup:
                 say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
                 self._after(command, ended(command, _STEP_SECONDS, pass_fds=[lock]))
         except (RefusedError, NoAnswerError) as error:
-            if self._arguments.third_vote or not is_in_maintenance(self._cib().root):
+            if self._arguments.quorum_device or not is_in_maintenance(self._cib().root):
                 raise
             back = "" if self._leaves else " To go back: eip-agent setup --leave"
             raise RefusedError(
@@ -128,7 +128,7 @@ class Setup:
         plan = Plan(cib.root, settings.resources, addresses, *about)
         situation = Situation(plan, cib.shown, status, here, self._began, self._arguments)
         if self._leaves and (configured_nodes() or counts_on_vote()):
-            raise RefusedError("The third vote is on.\nType: eip-agent setup --third-vote off")
+            raise RefusedError("The third vote is on.\nType: eip-agent setup --quorum-device off")
         if self._leaves:
             return situation.leaving(self._farewell(status))
         self._require_agents(cib, status)

@@ -54,7 +54,7 @@ def former(ours: ET.Element | None) -> ET.Element | None:
 
 def old_agent(name: str, address: Mapping[str, Any], nic: str) -> ET.Element:
     """The one of the two that moves such an address."""
-    ip, is_overlay = address["public_ip"], bool(tables_of(address))
+    ip, is_overlay = address["address"], bool(tables_of(address))
     made = _primitive(name, "heartbeat", MOVE_IP if is_overlay else AWSEIP, _OLD_OPERATIONS)
     elastic = {"elastic_ip": ip, "allocation_id": address["allocation_id"]}
     return with_parameters(made, {"ip": ip, "interface": nic} if is_overlay else elastic)

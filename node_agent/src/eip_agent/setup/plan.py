@@ -102,7 +102,7 @@ class Plan:
             if each.get("id") != local_of(name)
         )
         is_ours = self.kind(name) in ("", "ours", MOVE_IP)
-        return is_ours and bool(tables_of(address)) and address["public_ip"] not in theirs
+        return is_ours and bool(tables_of(address)) and address["address"] not in theirs
 
     def leaving(self, to: str) -> Iterator[Command]:
         """The way out; "" is back to what each resource replaced."""
@@ -169,14 +169,14 @@ class Plan:
         for (its, ip), name in itertools.product(ips.items(), self.resources):
             address, twins = self.addresses[name], [one for one in ips if ips[one] == ip]
             tables = list(filter(None, olds[its].get("routing_table", "").split(",")))
-            if twins[1:] and ip == address["public_ip"]:
+            if twins[1:] and ip == address["address"]:
                 raise RefusedError(f"{' and '.join(twins)} all move {ip}.\nMake them one first.")
             is_lost = its == name and not set(tables) <= set(tables_of(address))
-            if is_lost or (its == name) != (ip == address["public_ip"]):
+            if is_lost or (its == name) != (ip == address["address"]):
                 more = "".join(f" --route-table {table}" for table in tables)
                 raise RefusedError(
                     f"Pacemaker has {its} for {ip}, but the arbiter has {name} for "
-                    f"{' '.join([address['public_ip'], *tables_of(address)])}.\n"
+                    f"{' '.join([address['address'], *tables_of(address)])}.\n"
                     f"Type on your machine: eip-arbiter join {self.cluster_id} --address {ip} "
                     f"--resource {its}{more}"
                 )
@@ -257,7 +257,7 @@ class Plan:
 
     def _local_parameters(self, name: str) -> list[str]:
         old = parameters(self.find(name)) if self.kind(name) == MOVE_IP else {}
-        ip = self.addresses[name]["public_ip"]
+        ip = self.addresses[name]["address"]
         nic = old.get("interface", "eth0" if old else self.nic)
         given = {"ip": ip, "cidr_netmask": "128" if ":" in ip else "32", "nic": nic}
         given |= {"iflabel": old.get("iflabel", ""), **self.options}

@@ -77,7 +77,7 @@ class Situation:
         mine = self._mine(mark, places) or list(plan.resources)
         part = replace(plan, resources=mine)
         # Where nothing runs yet, there is nothing to adopt: Pacemaker starts it afterwards.
-        is_used = any(plan.addresses[name]["holder"] or not plan.is_new(name) for name in mine)
+        is_used = any(plan.addresses[name]["active_node"] or not plan.is_new(name) for name in mine)
         running = mark.running if mark else mine if is_used or service != NONE else []
         adopted = [*running, *(local_of(name) for name in running if part.needs_local(name))]
         starts = [["crm_resource", "--force-start", "--resource", name] for name in adopted]
@@ -133,7 +133,7 @@ class Situation:
                 f"{' and '.join(about)} run on several nodes: {', '.join(nodes)}.\n"
                 "Move them to one, and type the command again."
             )
-        holder = self.status["node_names"].get(self.plan.addresses[name]["holder"])
+        holder = self.status["node_names"].get(self.plan.addresses[name]["active_node"])
         return str(nodes[0] if nodes else holder or self.here)
 
     def _mine(self, mark: Mark | None, places: Mapping[str, str]) -> list[str]:

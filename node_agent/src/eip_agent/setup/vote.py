@@ -42,7 +42,7 @@ for example after a forced failover away from a node that is unreachable but sti
 Do not run `eip-arbiter failover --force` until EC2 shows that instance as stopped, and do not
 rely on this quorum device to protect data. For the other causes, run: man eip-agent
 """
-_FENCING = """With fencing, --third-vote stop is usual. Only the half with the vote fences,
+_FENCING = """With fencing, --quorum-device stop is usual. Only the half with the vote fences,
 so you can remove pcmk_delay_base, pcmk_delay_max and priority-fencing-delay.\n"""
 
 
@@ -53,10 +53,10 @@ def rewritten(conf: str, *lines: str) -> str:
 
 
 class ThirdVote(Setup):
-    """One run of `setup --third-vote`."""
+    """One run of `setup --quorum-device`."""
 
     def _steps(self) -> Steps:
-        cib, policy, quorum = self._cib(), self._arguments.third_vote, self._quorum()
+        cib, policy, quorum = self._cib(), self._arguments.quorum_device, self._quorum()
         old, draft = Path(COROSYNC_CONF).read_text("latin-1"), Path(self._folder, "corosync.conf")
         new, options = rewritten(old, *_DEVICE), options_of(cib.shown)
         nodes, now = third_vote_nodes(new), options["no-quorum-policy"]
@@ -98,7 +98,7 @@ class ThirdVote(Setup):
             say(f"{why}Type the same on the other node, unless you have.")
         elif command != _RELOAD:
             super()._after(command, done)
-        elif self._arguments.third_vote != "off":
+        elif self._arguments.quorum_device != "off":
             until(self._require_votes)
 
     def _require_votes(self) -> None:
@@ -111,7 +111,7 @@ class ThirdVote(Setup):
             raise NoAnswerError(
                 f"The third vote is not cast on {late}.\nThat agent or the stack is too old, or "
                 "they cannot reach each other. Correct that and type the command again.\n"
-                "To go back: eip-agent setup --third-vote off"
+                "To go back: eip-agent setup --quorum-device off"
             )
 
     def _quorum(self) -> str:

@@ -102,7 +102,7 @@ def _is_out(node: Node) -> bool:
 
 
 def _stands(case: RuleContext, voter: Node) -> bool:
-    """Whether the node may still be casting the vote; only a forced order overrules `keeps_vote`."""
+    """Return True if the node may still cast the vote. Only `force` overrides `keeps_vote`."""
     orders = (address.request for address in case.state.addresses.values())
     is_forced = any(o and o.force and o.target != voter.instance_id for o in orders)
     is_kept = voter.ballot.keeps_vote and not is_forced
