@@ -206,8 +206,8 @@ def _show_plan(
     context.tell(f"Now: {output.named(address)} is on {address['holder'] or 'no node'}{since}.")
     context.tell(f"Then: {would.get('plan', would['sentence'])}.")
     if warning is not None:
-        context.tell(f"Forced, although {warning}.", output.COLOURS["down"])
-    if address["state"] != "critical":
+        context.tell(f"Forced, although {warning}.", output.COLOURS["critical"])
+    if address["state"] != "down":
         context.tell("Open TCP connections to the address will break.")
 
 

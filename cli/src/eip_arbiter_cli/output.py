@@ -13,7 +13,9 @@ from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
-COLOURS = {"ok": "green", "at risk": "yellow", "down": "bold red"}
+COLOURS = {None: "green", "warning": "yellow", "critical": "bold red"}
+"""Text styles by severity. A cluster without problems has the severity None."""
+_SEVERITY_LABELS = {None: "ok", "info": "info", "warning": "at risk", "critical": "DOWN"}
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 _PIPED_WIDTH = 1_000
 """Into a pipe or a file a row stays one line, so that `grep` finds all of it."""
@@ -71,7 +73,7 @@ def status(answer: Mapping[str, Any]) -> RenderableType:
     nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES")
     for node in answer["nodes"]:
         nodes.add_row(*_node(node))
-    well = Text(f"{answer['sentence']}\n", style=COLOURS["ok"])
+    well = Text(f"{answer['sentence']}\n", style=COLOURS[None])
     return Group(*(problems(answer["problems"], "status") or [well]), addresses, Text(), nodes)
 
 
@@ -83,7 +85,7 @@ def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[Render
         about = f" ({each['key']}, for {age(each['since_ms'] or None)}{silenced})"
         parts.append(Text.assemble((each["sentence"], COLOURS.get(each["severity"], "")), about))
         # What is down has the reasons of all nodes already.
-        follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "down"]
+        follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "critical"]
         parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
         # A line that the terminal breaks by itself is pasted as one.
         is_typed = each.get("action") == typed
@@ -131,7 +133,7 @@ def checks(answer: Mapping[str, Any]) -> RenderableType:
     """`doctor`: the problems, then what else was checked."""
     table = _table("RESULT", "CHECK", "FINDING")
     for check in answer["checks"][len(answer["problems"]) :]:
-        result = _state("ok") if check["ok"] else _state("down", "failed")
+        result = _state(None) if check["ok"] else _state("critical", "failed")
         table.add_row(result, check["check"], check["sentence"])
     first = problems(answer["problems"], "doctor") or [Text(f"{answer['sentence']}\n")]
     return Group(*first, table)
@@ -159,8 +161,10 @@ def local(moment: str) -> str:
     return f"{day}{at:%H:%M:%S %Z}"
 
 
-def _state(severity: str, word: str = "") -> Text:
-    return Text(word or severity.replace("down", "DOWN"), style=COLOURS.get(severity, ""))
+def _state(severity: str | None, word: str = "") -> Text:
+    return Text(
+        word or _SEVERITY_LABELS.get(severity, str(severity)), style=COLOURS.get(severity, "")
+    )
 
 
 def named(address: Mapping[str, Any]) -> str:

@@ -28,7 +28,14 @@ from eip_arbiter.decision.models import (
     Node,
 )
 from eip_arbiter.health import readiness
-from eip_arbiter.health.models import AT_RISK, DOWN, NOTE, CheckResult, Ec2Reader
+from eip_arbiter.health.models import (
+    CRITICAL,
+    INFO,
+    SEVERITY_LABELS,
+    WARNING,
+    CheckResult,
+    Ec2Reader,
+)
 from eip_arbiter.health.problems import (
     AddressHealth,
     ClusterHealth,
@@ -274,14 +281,15 @@ def _claimed(
 
 # `list` and `status`: the problems of every cluster, and all that is known of one.
 
-STATES = {DOWN: "critical", AT_RISK: "warning", NOTE: "warning", "ok": "ok"}
-"""By severity, what scripts know as `state`."""
+STATES = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
+"""A cluster's `state` by its severity. The state is `ok` only if there is no problem at all."""
 
 
 def format_fleet(fleet: FleetHealth, limit: int) -> dict[str, Any]:
     """The answer to `list`."""
     worst, total = next(iter(fleet.clusters), None), len(fleet.clusters) + fleet.unread_count
-    counts = {**fleet.counts, "not read in time": fleet.unread_count}
+    counts = {SEVERITY_LABELS[severity]: count for severity, count in fleet.counts.items()}
+    counts["not read in time"] = fleet.unread_count
     counted = ", ".join(f"{number} {how}" for how, number in counts.items() if number)
     totals = f"{total} cluster{'s' if total > 1 else ''}: {counted}."
     first = f"{worst.message} " if worst and worst.problems else ""
@@ -345,7 +353,7 @@ def _format_address(served: AddressHealth) -> dict[str, Any]:
         "holder_instance": address.holder,
         "since": format_timestamp(since_ms) if since_ms else None,
         "since_ms": since_ms,
-        "state": STATES[DOWN if served.outage else "ok" if served.failover == "yes" else AT_RISK],
+        "state": "down" if served.outage else "ok" if served.failover == "yes" else "at_risk",
         "failover": served.failover,
         "term": address.term,
         "phase": address.phase.value,

@@ -13,7 +13,7 @@ from typing import Any
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
-from eip_arbiter.health.models import Problem
+from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, Problem
 
 
 class Element(str):
@@ -46,7 +46,7 @@ def table(
 # a document would lose one that comes first. All of it is below `.eip`, since nobody says whether a
 # widget's styles stay its own. The console paints the background.
 
-TONES = {"down": "bad", "at risk": "warn", "note": "dim", "ok": "good"}
+TONES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 FAILOVERS = {
     "yes": ("good", "would work"),
     "no": ("bad", "would not work"),
@@ -162,10 +162,9 @@ def frame(*children: str, dark: bool) -> Element:
     return element("div", style, *children, class_=classes, role="region", aria_label="Clusters")
 
 
-def state_word(severity: str) -> Element:
+def state_word(severity: str | None) -> Element:
     """A severity as a shape, a colour and a word, so that none of them has to do alone."""
-    word = "DOWN" if severity == "down" else severity
-    return element("span", word, class_=f"state {TONES[severity]}")
+    return element("span", SEVERITY_LABELS[severity], class_=f"state {TONES[severity]}")
 
 
 # What can be pressed on the dashboard: pages of the widget itself, and the operator's verbs.

@@ -26,7 +26,7 @@ from eip_arbiter.dashboard.components import (
 )
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HistoryEntry, Node
-from eip_arbiter.health.models import DOWN, ProbeResult, Problem
+from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, ProbeResult, Problem
 from eip_arbiter.health.problems import (
     AddressHealth,
     ClusterHealth,
@@ -150,8 +150,13 @@ def overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
     shown, total = fleet.clusters[:MOST_ROWS], len(fleet.clusters) + fleet.unread_count
     ill, well = [c for c in shown if c.problems], [c for c in shown if not c.problems]
     counted = [
-        element("span", element("b", f"{number}"), how, class_=f"count {TONES[how]}")
-        for how, number in fleet.counts.items()
+        element(
+            "span",
+            element("b", f"{number}"),
+            SEVERITY_LABELS[severity],
+            class_=f"count {TONES[severity]}",
+        )
+        for severity, number in fleet.counts.items()
     ]
     as_of = element("span", f"as of {format_time(buttons.now_ms)}", class_="dim end")
     parts = [element("div", element("h2", f"{total} clusters"), *counted, as_of, class_="head")]
@@ -225,7 +230,7 @@ def cluster_page(
 ) -> list[Element]:
     """The page; `zones` are by instance id, `lines` newest first, `outside` by address."""
     cases = [each.context for each in cluster.addresses]
-    may_pause = cases and not cases[0].is_paused and cluster.severity != DOWN
+    may_pause = cases and not cases[0].is_paused and cluster.severity != CRITICAL
     pause = {"verb": "pause", "minutes": 60}
     ends = [buttons.verb(cluster.cluster_id, pause, cluster.message)] if may_pause else []
     head = element(
@@ -272,7 +277,7 @@ def _problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) -> Elem
     )
     times += f" Silenced until {format_deadline(silenced_ms, now_ms)}." if silenced_ms else ""
     # What is down has the reasons of all nodes already.
-    follow = [] if problem.severity == DOWN else cluster.problems
+    follow = [] if problem.severity == CRITICAL else cluster.problems
     said = element(
         "div",
         element("p", element("b", problem.message), element("span", times, class_="dim")),
@@ -431,11 +436,11 @@ def picture(cluster: ClusterHealth, nodes: Sequence[Node], zones: Mapping[str, s
 def _tone(cluster: ClusterHealth, node: Node) -> str:
     own = [problem.severity for problem in cluster.problems if problem.subject == node.instance_id]
     held = [
-        "down" if each.outage else "ok"
+        CRITICAL if each.outage else None
         for each in cluster.addresses
         if each.context.location is node
     ]
-    return TONES[min([*own, *held] or ["note"], key=list(TONES).index)]
+    return TONES[min([*own, *held] or [INFO], key=list(TONES).index)]
 
 
 def _link(case: RuleContext, a: Node, b: Node) -> str:

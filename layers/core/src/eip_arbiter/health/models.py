@@ -9,8 +9,10 @@ from typing import Any, Protocol
 from eip_arbiter.decision.models import Node
 from eip_arbiter.ports import TagScan
 
-DOWN, AT_RISK, NOTE = SEVERITIES = ("down", "at risk", "note")
-"""Nobody is served; a failover would not work; worth knowing. The worst comes first."""
+CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")
+"""Problem severities, worst first: the service is down; a failover may not work; informational."""
+SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok"}
+"""The text that people see for a cluster's severity, which is None if it has no problems."""
 RUNBOOK_SECTIONS = {
     "down": "down",
     "split-brain": "split-brain",

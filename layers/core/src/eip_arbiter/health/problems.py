@@ -26,11 +26,11 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.health import readiness
 from eip_arbiter.health import readiness as outages
 from eip_arbiter.health.models import (
-    AT_RISK,
-    DOWN,
-    NOTE,
+    CRITICAL,
+    INFO,
     RUNBOOK_SECTIONS,
     SEVERITIES,
+    WARNING,
     CheckResult,
     Ec2Findings,
     ProbeResult,
@@ -186,7 +186,7 @@ class _Finder:
         if not self.snapshot.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
             why = f"nothing usable has the tag eip-arbiter:cluster={self.snapshot.cluster_id}"
             told = why, *map(sanitize, self.seen.tag_errors)
-            yield self._problem("tags", "", "it has no address", *told, severity=AT_RISK)
+            yield self._problem("tags", "", "it has no address", *told, severity=WARNING)
         for served in self.addresses:
             yield from self._of_the_service(served)
             yield from self._split_brain(served.context)
@@ -198,10 +198,10 @@ class _Finder:
             yield from self._of_the_cluster(served.context)
 
     def _problem(
-        self, kind: str, about: str, fact: str, *why: str, severity: str = NOTE, **more: Any
+        self, kind: str, about: str, fact: str, *why: str, severity: str = INFO, **more: Any
     ) -> Problem:
         cluster, names = self.snapshot.cluster_id, [n.name for n in self.snapshot.nodes.values()]
-        begins = {DOWN: "", AT_RISK: f"{cluster} is at risk: ", NOTE: f"{cluster}: "}[severity]
+        begins = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
         # A name keeps its spelling at the beginning of a sentence too.
         kept = (*names, *self.snapshot.addresses, *self.snapshot.nodes)
         said = (text if text.startswith(kept) else text[0].upper() + text[1:] for text in why)
@@ -229,7 +229,7 @@ class _Finder:
                     outage.reason,
                     *outages.explain_no_takeover(case, served.readiness),
                 ),
-                severity=DOWN,
+                severity=CRITICAL,
                 remediation=request,
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
@@ -238,7 +238,7 @@ class _Finder:
         if len(served.running_nodes) > 1:
             fact = f"{join_names(served.running_nodes)} run {address.resource} at the same time"
             why = f"{case.node_name(address.holder)} has the address", "stop the other copy"
-            yield self._problem("copies", lead, fact, *why, severity=AT_RISK, grace_ms=SOON_MS)
+            yield self._problem("copies", lead, fact, *why, severity=WARNING, grace_ms=SOON_MS)
         if order:
             fact = f"the service is being moved to {case.node_name(order.target)}, as an operator asked"
             which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
@@ -263,7 +263,7 @@ class _Finder:
             why = f"{holder.name} keeps the address", "check the network between the nodes"
             rival = case.address.replies.get(case.address.split_brain_claimant or "")
             more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "grace_ms": SOON_MS}
-            yield self._problem("split-brain", "", fact, *why, severity=AT_RISK, **more)
+            yield self._problem("split-brain", "", fact, *why, severity=WARNING, **more)
 
     def _of_the_holder(self, served: AddressHealth) -> Iterator[Problem]:
         case, node = served.context, served.context.holder
@@ -281,7 +281,7 @@ class _Finder:
             why = f"does not run {resource}"
         if why:
             fact = f"{node.name}, the active node, needs a look"
-            yield self._node(case, node, fact, why, severity=AT_RISK)
+            yield self._node(case, node, fact, why, severity=WARNING)
 
     def _of_the_standbys(self, served: AddressHealth) -> Iterator[Problem]:
         case, outlook = served.context, served.readiness
@@ -298,7 +298,7 @@ class _Finder:
                 or partitioned_reason(case, node)
             )
             if why and (not is_meant or (matters and not case.request_address.request)):
-                fact, severity = f"{node.name} cannot take over", AT_RISK if matters else NOTE
+                fact, severity = f"{node.name} cannot take over", WARNING if matters else INFO
                 cause = ill if is_meant else ""
                 found = self._node(case, node, fact, why, severity=severity, cause=cause)
                 ill = ill or (found.key if matters else "")
@@ -310,7 +310,7 @@ class _Finder:
             cause = "" if served.findings.is_untagged else ill
             lead = min(each.resource for each in case.group)
             yield self._problem(
-                "failover", lead, fact, outlook.reason, severity=AT_RISK, cause=cause
+                "failover", lead, fact, outlook.reason, severity=WARNING, cause=cause
             )
 
     def _node(self, case: RuleContext, node: Node, fact: str, why: str, **more: Any) -> Problem:
@@ -336,7 +336,7 @@ class _Finder:
         ]
         if heard and all(report.pacemaker_state == "maintenance" for _, report in heard):
             fact = "Pacemaker is in maintenance, so it moves nothing"
-            yield self._problem("maintenance", "", fact, severity=AT_RISK)
+            yield self._problem("maintenance", "", fact, severity=WARNING)
         for node in (node for node, report in heard if report.public_ips is None):
             fact = f"{node.name} cannot read its metadata service"
             why = "an address that is moved away by hand is not moved back"
@@ -344,7 +344,7 @@ class _Finder:
         if away := readiness.list_nodes_without_quorum_device(case):
             fact = f"do not stop a node now, the third vote is away on {join_names(away)}"
             todo = f"run eip-agent doctor on {away[0]}"
-            yield self._problem("vote", "", fact, todo, severity=AT_RISK)
+            yield self._problem("vote", "", fact, todo, severity=WARNING)
         if self.seen.tag_errors:
             fact = "a tag of an address is not in force"
             yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
@@ -416,9 +416,9 @@ class ClusterHealth:
     state: ClusterState | None = None
 
     @property
-    def severity(self) -> str:
-        """That of its worst problem, `ok` without one."""
-        return min((p.severity for p in self.problems), key=SEVERITIES.index, default="ok")
+    def severity(self) -> str | None:
+        """The severity of the cluster's worst problem, or None if it has no problems."""
+        return min((p.severity for p in self.problems), key=SEVERITIES.index, default=None)
 
     @property
     def message(self) -> str:
@@ -450,10 +450,10 @@ class FleetHealth:
     unread_count: int = 0
 
     @property
-    def counts(self) -> dict[str, int]:
-        """How many clusters are how, the worst first."""
+    def counts(self) -> dict[str | None, int]:
+        """The number of clusters per severity, worst first. None counts the healthy clusters."""
         found = Counter(cluster.severity for cluster in self.clusters)
-        return {severity: found[severity] for severity in (*SEVERITIES, "ok") if found[severity]}
+        return {severity: found[severity] for severity in (*SEVERITIES, None) if found[severity]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -488,7 +488,7 @@ class HealthChecker:
             why = f"{type(error).__name__}: {error}"
         said = f"The state of {cluster_id} cannot be read.", f"Reason: {sanitize(why)}."
         command = build_command(cluster_id, {"verb": "doctor"}, self.cli_options)
-        unread = Problem(cluster_id, "", "unreadable", DOWN, *said, command=command)
+        unread = Problem(cluster_id, "", "unreadable", CRITICAL, *said, command=command)
         return ClusterHealth(cluster_id, (unread,))
 
     def check_fleet(self, reader: FleetReader) -> FleetHealth:

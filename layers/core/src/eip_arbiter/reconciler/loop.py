@@ -29,7 +29,7 @@ from eip_arbiter.decision.models import (
     list_targets,
 )
 from eip_arbiter.health import readiness
-from eip_arbiter.health.models import AT_RISK, DOWN, CheckResult, Ec2Findings, Ec2Reader
+from eip_arbiter.health.models import CRITICAL, WARNING, CheckResult, Ec2Findings, Ec2Reader
 from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, FleetReader, HealthChecker
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
@@ -314,7 +314,7 @@ class Reconciler:
             self.fleet_store.save_cluster_ids(now_known)
         counts = Counter(cluster.severity for cluster in found)
         unchecked = max(len(ordered), 1) if tags.failed else unchecked
-        self.gauges({"Down": counts[DOWN], "AtRisk": counts[AT_RISK], "Unchecked": unchecked})
+        self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
         if failed or tags.failed:
             raise tags.failed or failed[0]
         not_ready = sum(each.failover != "yes" for one in found for each in one.addresses)
