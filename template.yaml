@@ -488,7 +488,7 @@ Resources:
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type: [Address Moved, Problem Began, Problem Ended, Heartbeat]
+                    events:detail-type: [Address Moved, Problem Opened, Problem Resolved, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - *MailStatement
         # The arbitration function's own: it compares the same tags, and a dry run answers for its moves.
@@ -726,7 +726,7 @@ Resources:
           the next one contains everything again.
           Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}an-event-was-given-up
+          Runbook: ${Runbook}an-event-is-in-the-dead-letter-queue
         - *Runbook
       Namespace: AWS/SQS
       # What comes, not what lies there: a queue that nobody has purged must not hide the next one.

@@ -164,7 +164,7 @@ def order_not_followed(it: OnCall) -> None:
     if ordered.returncode:
         raise ClusterError(f"the switchover was not accepted: {ordered.stderr}")
     while (status := status_of(it.site.aws))["addresses"][0]["order"]:
-        if [problem["kind"] for problem in status["problems"]] != ["order"]:
+        if [problem["kind"] for problem in status["problems"]] != ["failover-pending"]:
             raise ClusterError(f"a waiting switchover is told as: {status['needs']}")
         if not it.arrived:
             it.arrives("`list`", status["problems"][0]["sentence"])

@@ -32,7 +32,7 @@ def forged(run: Run) -> list[Row]:
     """The run itself, which may do everything, speaks for a node and for the arbiter."""
     answers = {
         "forged_report": put_event(run, _source(run, NO_INSTANCE), "Node Report", {}),
-        "forged_notice": put_event(run, "eip-arbiter", "Problem Began", {}),
+        "forged_notice": put_event(run, "eip-arbiter", "Problem Opened", {}),
     }
     return [Row(row, said, judge.good("AccessDenied" in said)) for row, said in answers.items()]
 

@@ -48,7 +48,7 @@ Resources:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail-type: [Problem Began], detail: {severity: [down]}}
+      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [down]}}
       Targets:
         - Id: Pager
           Arn: !GetAtt Pager.Arn
@@ -74,7 +74,7 @@ Resources:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail-type: [Problem Began], detail: {severity: [at risk]}}
+      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [at risk]}}
       Targets:
         - Id: Pager
           Arn: !GetAtt Pager.Arn
@@ -99,7 +99,7 @@ Resources:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail-type: [Problem Ended]}
+      EventPattern: {source: [eip-arbiter], detail-type: [Problem Resolved]}
       Targets:
         - Id: Pager
           Arn: !GetAtt Pager.Arn

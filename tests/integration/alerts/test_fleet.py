@@ -90,7 +90,7 @@ def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
         local.hear(cluster.stands_by("n2"))
         watch.run()
     told = [e["detail-type"] for e in events if e["detail"].get("key") == key]
-    assert told == ["Problem Began", "Problem Ended"]
+    assert told == ["Problem Opened", "Problem Resolved"]
     watch.fleet_store.save_silences(cluster.id, {key: 2**42})
     local.hear(cluster.runs("n1"), 3_600)
     watch.run()

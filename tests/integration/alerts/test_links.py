@@ -44,7 +44,7 @@ def test_each_text_leads_to_the_dashboard_and_to_a_section_and_nowhere_else(
     settings = read_settings({name: str(value) for name, value in variables.items()})
     # The queue's URL is an argument of a command.
     texts = [re.sub(r"--queue-url \S+", "", text) for text in alarms]
-    for path in (EVENTS / "announced").glob("[ap]*.json"):
+    for path in (EVENTS / "notifications").glob("[ap]*.json"):
         event = json.loads(path.read_text())
         is_move = event["detail-type"] == "Address Moved"
         for section in [event["detail"]["runbook"]] if is_move else RUNBOOK_SECTIONS.values():

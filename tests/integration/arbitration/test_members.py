@@ -61,7 +61,7 @@ def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
         n3_claims(cluster, local, 2)
         watched.look(1)
     (told,) = [each.detail for each in watched.heard.said]
-    assert told["key"] == f"{cluster.id}/{cluster.instance('n3')}/stranger"
+    assert told["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
     assert told["why"].startswith("It is in the Corosync cluster drill")
     assert told["sentence"] in local.operate({"verb": "doctor", "cluster": cluster.id})["sentence"]
 
@@ -195,6 +195,6 @@ def test_a_node_without_pacemaker_is_listed_though_nobody_has_met_it(
 ) -> None:
     local.hear(cluster.stands_by("n3"))
     problems = local.operate({"verb": "status", "cluster": cluster.id})["problems"]
-    assert [each["about"] for each in problems if each["kind"] == "stranger"] == [
+    assert [each["about"] for each in problems if each["kind"] == "unverified"] == [
         cluster.instance("n3")
     ]

@@ -52,7 +52,7 @@ class Told:
             replace(watch, cli_options=local.settings.cli_options).run()
 
     def of(self, sample: str) -> dict[str, Any]:
-        (began,) = [event for event in self.events if event["detail-type"] == "Problem Began"]
+        (began,) = [event for event in self.events if event["detail-type"] == "Problem Opened"]
         (sent,) = delivered(sample, began)
         return sent
 

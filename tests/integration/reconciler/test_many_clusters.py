@@ -141,4 +141,4 @@ def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
         watched.look()
     assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
     assert "0-broken was not checked" in str(watched.local.told)
-    assert watched.heard.kinds == ["Problem Began"], "of the other one"
+    assert watched.heard.kinds == ["Problem Opened"], "of the other one"

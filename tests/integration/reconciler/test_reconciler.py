@@ -88,7 +88,7 @@ class TestReadiness:
         assert watched.gauges[-1] == {**CALM, "AtRisk": 1}
         watched.calm()
         watched.look(1)
-        assert watched.heard.kinds == ["Problem Began", "Problem Ended"]
+        assert watched.heard.kinds == ["Problem Opened", "Problem Resolved"]
         began, ended = (line["sentence"]["S"] for line in watched.cluster.history("note"))
         fact = f"{watched.cluster.id} is at risk: n2 cannot take over."
         assert began.startswith(f"problem: {fact} n2 is unhealthy: its agent reports “disk full”.")
@@ -228,7 +228,7 @@ class TestWhileAwsFails:
         (line,) = watched.cluster.history("note")
         assert line["sentence"]["S"] == "problem: The control plane was away for up to 4 min."
         watched.look()
-        assert watched.heard.kinds == ["Problem Began"]
+        assert watched.heard.kinds == ["Problem Opened"]
 
 
 @pytest.mark.long

@@ -48,7 +48,7 @@ def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forg
     for _ in range(2):
         assert untagged.look() == {"clusters": 1, "not_ready": 1}
     assert untagged.look(HOUR) == {"clusters": 1, "not_ready": 0}
-    assert untagged.heard.kinds == ["Problem Began", "Problem Ended"]
+    assert untagged.heard.kinds == ["Problem Opened", "Problem Resolved"]
     assert untagged.gauges[-1] == CALM
     assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
     assert untagged.look() == {"clusters": 0, "not_ready": 0}

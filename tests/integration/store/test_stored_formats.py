@@ -50,7 +50,7 @@ def test_check_still_alerts_when_its_item_is_from_a_newer_version(
         watched.local.wait(55)
         watched.local.hear(cluster.runs("n1"))  # n2 has stopped reporting
         watched.look(5)
-    assert watched.heard.kinds == ["Problem Began"]
+    assert watched.heard.kinds == ["Problem Opened"]
     item = cluster.table()[f"cluster#{cluster.id}", "watch"]
     document = json.loads(item["found"]["S"])
     NEWER_DOCUMENTS[change](document)
@@ -62,9 +62,9 @@ def test_check_still_alerts_when_its_item_is_from_a_newer_version(
     assert watched.look(1) == {"clusters": 1, "not_ready": 1}
     watched.calm()
     assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-    assert watched.heard.kinds[-1] == "Problem Ended"
+    assert watched.heard.kinds[-1] == "Problem Resolved"
     if change.startswith(("new key", "new top-level key")):
-        assert watched.heard.kinds.count("Problem Began") == 1, "the open alert was remembered"
+        assert watched.heard.kinds.count("Problem Opened") == 1, "the open alert was remembered"
 
 
 def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() -> None:

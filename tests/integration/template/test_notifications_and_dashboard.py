@@ -20,7 +20,7 @@ from lab.embedded import patterns
 
 
 @pytest.mark.parametrize(
-    "path", sorted((EVENTS / "announced").glob("*.json")), ids=lambda path: path.stem
+    "path", sorted((EVENTS / "notifications").glob("*.json")), ids=lambda path: path.stem
 )
 def test_no_announcement_goes_to_a_function(resources: dict[str, Any], path: Path) -> None:
     event = sample(path)

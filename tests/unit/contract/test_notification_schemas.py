@@ -21,7 +21,7 @@ from eip_arbiter.decision.models import Phase
 from support.builders import N2, NOW, address, snapshot
 
 EVENTS = Path(__file__).parents[3] / "events"
-SAMPLES = sorted((EVENTS / "announced").glob("*.json"))
+SAMPLES = sorted((EVENTS / "notifications").glob("*.json"))
 
 GRANTED = address(holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="R070")
 MOVED = snapshot(at=replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))

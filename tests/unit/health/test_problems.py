@@ -157,7 +157,7 @@ def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> No
 )
 def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any) -> None:
     cluster = of(n1(ballot=Ballot(8, 8)), n2(**away))
-    assert causes(cluster) == ["vote"]
+    assert causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (
         "web is at risk: do not stop a node now, the third vote is away on n2. "
         "Run eip-agent doctor on n2."
@@ -213,7 +213,7 @@ SERVED = {
         of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
         "split-brain", "at risk", "no", "split-brain, n2 cannot reach n1. n1 keeps the address.",
     ),
-    "two copies": (of(n1(), holding(2, public_ips=())), "eip/copies", "at risk", "no", "same time"),
+    "two copies": (of(n1(), holding(2, public_ips=())), "eip/multiple-active", "at risk", "no", "same time"),
     "maintenance": (
         of(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
         "maintenance", "at risk", "no", "moves nothing",
@@ -236,14 +236,14 @@ SERVED = {
     "a pause": (of(**PAUSED), "pause", "note", "by order only", "paused until 13:01 UTC"),
     "a reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "note", "no", "paused"),
     "an order that waits": (
-        of(n1(**BANNED), n2(**UNASKED), at=ORDER), "eip/order", "note", "unknown", "has not seen",
+        of(n1(**BANNED), n2(**UNASKED), at=ORDER), "eip/failover-pending", "note", "unknown", "has not seen",
     ),
     "no metadata": (
         of(n1(), n2(public_ips=None)), f"{N2}/metadata", "note", "yes", "its metadata service",
     ),
     "a copy": (
         of(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
-        f"{N3}/stranger", "note", "yes", "Corosync cluster drill",
+        f"{N3}/unverified", "note", "yes", "Corosync cluster drill",
     ),
     "one of two standbys is sick": (
         of(n1(), n2(), n2(3, failing=("x",))), NODE_3, "note", "yes", "n3 cannot take over",
@@ -294,7 +294,7 @@ def test_what_is_no_problem(cluster: ClusterHealth) -> None:
 
 
 def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> None:
-    assert [each.kind for each in SERVED["an order that waits"][0].problems] == ["order"]
+    assert [each.kind for each in SERVED["an order that waits"][0].problems] == ["failover-pending"]
 
 
 @pytest.mark.parametrize(

@@ -200,7 +200,7 @@ def compute_alerts() -> dict[str, Any]:
 
 def test_alert_transitions_are_unchanged_by_noise(noise: Noise) -> None:
     transitions = {kinds for kinds, _ in get_baseline(compute_alerts).values()}
-    assert {(), ("Problem Began",), ("Problem Ended",)} <= transitions
+    assert {(), ("Problem Opened",), ("Problem Resolved",)} <= transitions
     assert_unchanged(compute_alerts, noise, "Problem")
 
 

@@ -90,25 +90,25 @@ def test_a_standby_that_dies_is_stopped_and_boots_is_one_alert() -> None:
     for state in ("offline", "pending"):
         web.look({}, {"pacemaker_state": state})
     web.lasts(2)
-    assert web.said == [("Began", NODE), ("Ended", NODE)]
+    assert web.said == [("Opened", NODE), ("Resolved", NODE)]
 
 
 def test_an_outage_is_told_though_an_alert_is_open_and_does_not_close_that_one() -> None:
     web = Told()
     web.lasts(4, "standby banned")
     web.lasts(4, "holder dead, standby banned")
-    assert web.said == [("Began", NODE), ("Began", DOWN)]
+    assert web.said == [("Opened", NODE), ("Opened", DOWN)]
 
 
 def test_a_pause_hides_no_outage_and_no_split_brain_and_nothing_once_it_is_over() -> None:
     for kind in ("failed on both", "split-brain"):
         web = Told()
         web.lasts(3, kind, paused_until_ms=2**42)
-        assert web.said == [("Began", f"web/{KINDS[kind][0]}")]
+        assert web.said == [("Opened", f"web/{KINDS[kind][0]}")]
     web = Told()
     web.lasts(9, "standby dead", paused_until_ms=2**42)
     web.lasts(1, "standby dead")
-    assert web.said == [("Began", NODE)]
+    assert web.said == [("Opened", NODE)]
 
 
 def test_what_nobody_can_see_any_more_is_not_over() -> None:
@@ -122,7 +122,7 @@ def test_what_nobody_can_see_any_more_is_not_over() -> None:
         web = Told()
         web.lasts(4, kind)
         web.lasts(4, hidden_by, **changes)
-        assert {what for what, _ in web.said} == {"Began"}, kind
+        assert {what for what, _ in web.said} == {"Opened"}, kind
 
 
 def test_what_comes_and_goes_all_day_is_one_alert_with_a_count() -> None:
@@ -131,7 +131,7 @@ def test_what_comes_and_goes_all_day_is_one_alert_with_a_count() -> None:
         web.lasts(3, "standby sick")
         web.lasts(3)
     web.lasts(31)
-    assert [what for what, _ in web.said] == ["Began", "Ended"] * 3
+    assert [what for what, _ in web.said] == ["Opened", "Resolved"] * 3
     assert "has happened 3 times" in web.news[-2][1].detail["why"]
     assert "It happened 240 times" in web.news[-1][1].detail["why"]
 
@@ -141,7 +141,7 @@ def test_blips_that_never_last_are_told_once_they_repeat() -> None:
     for _ in range(9):
         web.lasts(1, "a blip")
         web.lasts(2)
-    assert web.said == [("Began", NODE)]
+    assert web.said == [("Opened", NODE)]
 
 
 def test_an_outage_that_comes_back_and_stays_is_told_again_under_its_open_alert() -> None:
@@ -150,7 +150,7 @@ def test_an_outage_that_comes_back_and_stays_is_told_again_under_its_open_alert(
         web.lasts(2, "both dead")
         web.lasts(2)
     web.lasts(60, "both dead")
-    assert web.said[-2:] == [("Began", DOWN)] * 2
+    assert web.said[-2:] == [("Opened", DOWN)] * 2
 
 
 def test_a_silence_closes_the_alert_mutes_no_outage_and_ends_at_its_date() -> None:
@@ -161,7 +161,12 @@ def test_a_silence_closes_the_alert_mutes_no_outage_and_ends_at_its_date() -> No
     assert web.news[-1][1].detail["sentence"].startswith("Silenced until 2026-11-22 13:20:00 UTC")
     web.lasts(2, "failed on both")
     web.lasts(12, "standby banned")
-    assert web.said[1:] == [("Ended", NODE), ("Began", DOWN), ("Ended", DOWN), ("Began", NODE)]
+    assert web.said[1:] == [
+        ("Resolved", NODE),
+        ("Opened", DOWN),
+        ("Resolved", DOWN),
+        ("Opened", NODE),
+    ]
     assert web.news[-1][0] == 20
 
 
@@ -169,7 +174,7 @@ def test_no_word_is_over_once_a_node_is_heard_and_the_real_outage_brings_its_cur
     web = Told()
     web.lasts(3, "both dead")
     web.lasts(9, "holder's agent ended")
-    assert ("Ended", DOWN) in web.said
+    assert ("Resolved", DOWN) in web.said
     web.lasts(2, "holder dead, standby banned")
     assert web.news[-1][1].detail["command"].endswith("--to n2 --force")
 
@@ -188,7 +193,7 @@ def test_an_alert_that_flapped_is_closed_however_long_nobody_could_see_it() -> N
         web.lasts(1)
     web.lasts(70, "standby dead")
     web.lasts(1)
-    assert web.said.count(("Ended", "web/eip/failover")) == 1
+    assert web.said.count(("Resolved", "web/eip/failover")) == 1
 
 
 def test_the_gaps_of_switchovers_do_not_add_up_to_an_alert() -> None:
@@ -207,14 +212,14 @@ def test_a_silenced_outage_covers_no_trouble_that_begins_later() -> None:
     assert web.said == []
     for _ in range(3):
         web.look({"state": "stopped"}, {"pacemaker_state": "standby"})
-    assert web.said == [("Began", NODE)]
+    assert web.said == [("Opened", NODE)]
 
 
 def test_an_outage_is_not_over_because_its_holder_is_forgotten() -> None:
     web = Told()
     web.lasts(3, "failed on both")
     web.lasts(3, "failed on both", addresses={"eip": address(holder=None, interface_id="eni-9")})
-    assert [what for what, key in web.said if key == DOWN] == ["Began"]
+    assert [what for what, key in web.said if key == DOWN] == ["Opened"]
 
 
 def test_a_consequence_keeps_no_old_count_alive() -> None:

@@ -1,6 +1,6 @@
-"""What is told on the bus, and to people: an address moved, a problem began or ended.
+"""What is told on the bus, and to people: an address moved, a problem opened or resolved.
 
-It is sent after the state has settled: telling must never hurt a move. `events/announced/` has a
+It is sent after the state has settled: telling must never hurt a move. `events/notifications/` has a
 sample of each kind, and `events/` its schema.
 """
 
@@ -15,7 +15,7 @@ SOURCE = "eip-arbiter"
 """The `source` of every announcement; nodes cannot use it, their policy names another one."""
 SCHEMA_VERSION = 2
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
-PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Began", "Problem Ended"
+PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
 EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
 """Of many moves in a row, people hear of these. The others are `quiet`: on the bus only."""
 

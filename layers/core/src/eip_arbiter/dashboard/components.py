@@ -212,7 +212,10 @@ class Buttons:
     def cure(self, problem: Problem) -> list[Element]:
         """What ends a problem, where a button can; and for one that is told, its silence."""
         asked = [problem.remediation] if problem.remediation["verb"] in _VERBS else []
-        if problem.kind not in ("pause", "order", "unreadable") and not problem.silenced_until_ms:
+        if (
+            problem.kind not in ("pause", "failover-pending", "unreadable")
+            and not problem.silenced_until_ms
+        ):
             asked.append({"verb": "silence", "problem": problem.key, "minutes": 24 * 60})
         return [self.verb(problem.cluster, request, problem.message) for request in asked]
 

@@ -16,14 +16,14 @@ SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok
 RUNBOOK_SECTIONS = {
     "down": "down",
     "split-brain": "split-brain",
-    "copies": "the-service-runs-twice",
-    "vote": "do-not-stop-a-node-now",
+    "multiple-active": "the-service-is-active-on-multiple-nodes",
+    "quorum-device": "the-quorum-device-is-unavailable",
     "node": "a-node-has-a-problem",
     "failover": "a-failover-would-not-work",
     "maintenance": "pacemaker-is-in-maintenance",
-    "order": "a-move-is-in-progress",
+    "failover-pending": "a-failover-request-is-pending",
     "pause": "the-cluster-is-paused",
-    "stranger": "a-stranger-has-the-tag",
+    "unverified": "an-unverified-instance-has-the-tag",
     "tags": "a-tag-is-wrong",
     "metadata": "a-node-cannot-read-its-metadata",
     "unreadable": "the-arbiter-is-unreachable",
@@ -76,7 +76,7 @@ class Problem:
         return f"{self.message} {self.details}".rstrip()
 
     def to_json(self) -> dict[str, Any]:
-        """As answers and events have it: see `events/problem-began.schema.json`."""
+        """As answers and events have it: see `events/problem-opened.schema.json`."""
         return {
             "key": self.key,
             "kind": self.kind,

@@ -53,10 +53,10 @@ TOGETHER_MS = 300_000
 """Problems that one fault causes have all been seen so long after it."""
 _CAUSES = {
     "down": ("node", "failover", "split-brain", "maintenance"),
-    "split-brain": ("node", "failover", "copies"),
-    "vote": ("node", "failover"),
+    "split-brain": ("node", "failover", "multiple-active"),
+    "quorum-device": ("node", "failover"),
     "pause": ("node", "failover", "maintenance"),
-    "order": ("node", "failover"),
+    "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
 }
 """By the kind of a cause, the kinds that follow from it. The first cause that is there counts."""
@@ -238,7 +238,9 @@ class _Finder:
         if len(served.running_nodes) > 1:
             fact = f"{join_names(served.running_nodes)} run {address.resource} at the same time"
             why = f"{case.node_name(address.holder)} has the address", "stop the other copy"
-            yield self._problem("copies", lead, fact, *why, severity=WARNING, grace_ms=SOON_MS)
+            yield self._problem(
+                "multiple-active", lead, fact, *why, severity=WARNING, grace_ms=SOON_MS
+            )
         if order:
             fact = f"the service is being moved to {case.node_name(order.target)}, as an operator asked"
             which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
@@ -247,7 +249,9 @@ class _Finder:
                 describe_progress(case, order),
                 f"the request ends at {format_deadline(order.until_ms, case.now_ms)}",
             )
-            yield self._problem("order", lead, fact, *why, since_ms=order.issued_at_ms, **more)
+            yield self._problem(
+                "failover-pending", lead, fact, *why, since_ms=order.issued_at_ms, **more
+            )
 
     def _split_brain(self, case: RuleContext) -> Iterator[Problem]:
         holder = case.holder
@@ -344,7 +348,7 @@ class _Finder:
         if away := readiness.list_nodes_without_quorum_device(case):
             fact = f"do not stop a node now, the third vote is away on {join_names(away)}"
             todo = f"run eip-agent doctor on {away[0]}"
-            yield self._problem("vote", "", fact, todo, severity=WARNING)
+            yield self._problem("quorum-device", "", fact, todo, severity=WARNING)
         if self.seen.tag_errors:
             fact = "a tag of an address is not in force"
             yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
@@ -364,7 +368,7 @@ class _Finder:
         )
         why = f"it is in the Corosync cluster {corosync}{heard}", "it gets no address"
         todo = "if it is a copy, stop its agent and take its tag eip-arbiter:cluster off"
-        return self._problem("stranger", instance, fact, *why, todo)
+        return self._problem("unverified", instance, fact, *why, todo)
 
 
 # How clusters are at one instant, the worst first.

@@ -11,7 +11,7 @@ from eip_arbiter.health.problems import ClusterHealth
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_duration, format_time
 
-PLANNED = ("pause", "order")
+PLANNED = ("pause", "failover-pending")
 CURES = ("failover", "resume")
 """An open alert is sent again when one of these would now end its outage."""
 FLAP_THRESHOLD = 3
@@ -27,7 +27,7 @@ def update_alerts(
     cluster: ClusterHealth, seen: CheckResult, now_ms: int
 ) -> tuple[dict[str, AlertState], list[Notification]]:
     """The episodes after this look, by key, and what to announce."""
-    is_asked = any(each.kind == "order" for each in cluster.problems)
+    is_asked = any(each.kind == "failover-pending" for each in cluster.problems)
     steps = {
         each.key: _present(seen.alerts.get(each.key), each, now_ms, is_asked=is_asked)
         for each in cluster.problems
@@ -62,7 +62,7 @@ def _unknown(cluster: ClusterHealth) -> set[str]:
         found |= set() if each.readiness.verdict == "yes" else {"failover"}
         found |= {"node", "failover"} if case.request_address.request else set()
         if case.holder is None or unreachable_reason(case, case.holder):
-            found |= {"split-brain", "copies", "maintenance", "metadata"}
+            found |= {"split-brain", "multiple-active", "maintenance", "metadata"}
             found.add(f"{cluster.cluster_id}/{case.address.resource}/down")
     return found
 
