@@ -11,9 +11,9 @@ tests:
         values: 0+60x10 _x30
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n2"}
         values: 0+60x40
-      - series: eip_agent_peer_seen{cluster_id="web", node_name="n2", peer="n1"}
+      - series: eip_agent_peer_reachable{cluster_id="web", node_name="n2", peer="n1"}
         values: 1x10 0x30
-      - series: eip_agent_address_held{cluster_id="web", node_name="n2", resource="eip", public_ip="203.0.113.7"}
+      - series: eip_agent_address_held{cluster_id="web", node_name="n2", resource="eip", address="203.0.113.7"}
         values: 0x10 1x30
       - series: eip_agent_resource_state{cluster_id="web", node_name="n2", resource="eip", state="started"}
         values: 0x12 1x28 # two minutes late
@@ -41,9 +41,9 @@ tests:
         values: 0x40
       - series: eip_agent_registered{cluster_id="web", node_name="n1"}
         values: 0x40
-      - series: eip_agent_peer_seen{cluster_id="web", node_name="n1", peer="n1"}
+      - series: eip_agent_peer_reachable{cluster_id="web", node_name="n1", peer="n1"}
         values: 0x40
-      - series: eip_agent_address_held{cluster_id="web", node_name="n1", resource="eip", public_ip="203.0.113.7"}
+      - series: eip_agent_address_held{cluster_id="web", node_name="n1", resource="eip", address="203.0.113.7"}
         values: 1x40
       - series: eip_agent_resource_state{cluster_id="web", node_name="n1", resource="eip", state="started"}
         values: 0x40
@@ -90,7 +90,7 @@ tests:
         values: 0+60x40
       - series: eip_agent_failover_possible{cluster_id="web", node_name="n2", resource="eip", env="production"}
         values: 1x10 0x30
-      - series: eip_agent_peer_seen{cluster_id="web", node_name="n2", peer="n1", env="production"}
+      - series: eip_agent_peer_reachable{cluster_id="web", node_name="n2", peer="n1", env="production"}
         values: 1x10 0x30
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -121,13 +121,13 @@ tests:
         values: 0+60x20
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n2", instance="10.0.1.4:9100"}
         values: 0+60x20
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="eip", public_ip="203.0.113.7", instance="10.0.0.4:9100"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="eip", address="203.0.113.7", instance="10.0.0.4:9100"}
         values: 1x5 0x15
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="eip", public_ip="203.0.113.7", instance="10.0.1.4:9100"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="eip", address="203.0.113.7", instance="10.0.1.4:9100"}
         values: 0x20
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="db", public_ip="203.0.113.8", instance="10.0.0.4:9100"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="db", address="203.0.113.8", instance="10.0.0.4:9100"}
         values: 1x5 0x15
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="db", public_ip="203.0.113.8", instance="10.0.1.4:9100"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="db", address="203.0.113.8", instance="10.0.1.4:9100"}
         values: 0x6 1x14 # a minute late
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -135,7 +135,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", public_ip="203.0.113.7", resource="eip", severity="critical"}
+          - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
   - name: The active node is dead, and no other node gets the address
@@ -145,15 +145,15 @@ tests:
         values: 0+60x5 300x15
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n2"}
         values: 0+60x20
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="eip", public_ip="203.0.113.7"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="eip", address="203.0.113.7"}
         values: 1x20 # node_exporter shows the last file
-      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="eip", public_ip="203.0.113.7"}
+      - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="eip", address="203.0.113.7"}
         values: 0x20
     promql_expr_test:
       - expr: ALERTS{alertstate="firing", severity="critical"}
         eval_time: 12m
         exp_samples:
-          - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", public_ip="203.0.113.7", resource="eip", severity="critical"}
+          - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
   - name: One path for reports is enough, but the state has only one
@@ -191,7 +191,7 @@ tests:
         values: 0+60x20
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n2"}
         values: 0+60x20
-      - series: eip_agent_peer_seen{cluster_id="web", node_name="n1", peer="n2"}
+      - series: eip_agent_peer_reachable{cluster_id="web", node_name="n1", peer="n2"}
         values: 0x20
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -209,9 +209,9 @@ tests:
         values: 0+60x20
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="db", node_name="n1"}
         values: 0+60x20
-      - series: eip_agent_address_held{cluster_id="web", node_name="n1", resource="eip", public_ip="203.0.113.7"}
+      - series: eip_agent_address_held{cluster_id="web", node_name="n1", resource="eip", address="203.0.113.7"}
         values: 1x20
-      - series: eip_agent_address_held{cluster_id="db", node_name="n1", resource="eip", public_ip="203.0.113.8"}
+      - series: eip_agent_address_held{cluster_id="db", node_name="n1", resource="eip", address="203.0.113.8"}
         values: 1x20
       - series: eip_agent_resource_state{cluster_id="web", node_name="n1", resource="eip", state="started"}
         values: 0x20
@@ -219,7 +219,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: ALERTS{alertname="EipAddressHeldButNotServed", alertstate="firing", cluster_id="web", node_name="n1", public_ip="203.0.113.7", resource="eip", severity="critical"}
+          - labels: ALERTS{alertname="EipAddressHeldButNotServed", alertstate="firing", cluster_id="web", node_name="n1", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
   - name: One cluster has no standby, another one has a node that does not know, and one node is not registered

@@ -58,14 +58,14 @@ groups:
 
       - alert: EipAddressNotAssociated
         expr: >-
-          max by (cluster_id, env, resource, public_ip) (
+          max by (cluster_id, env, resource, address) (
             eip_agent_address_associated
-            and ignoring (resource, public_ip) node:eip_agent_export_age_seconds < 120
+            and ignoring (resource, address) node:eip_agent_export_age_seconds < 120
           ) == 0
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: No node of {{ $labels.cluster_id }} reports that it has {{ $labels.public_ip }}
+          summary: No node of {{ $labels.cluster_id }} reports that it has {{ $labels.address }}
           description: >-
             Either clients cannot reach {{ $labels.resource }}, or the agent on the active node does not report. First
             check whether the service answers.
@@ -74,12 +74,12 @@ groups:
       - alert: EipAddressHeldButNotServed
         expr: >-
           eip_agent_address_held == 1
-          and ignoring (public_ip, state) eip_agent_resource_state{state="started"} == 0
-          and ignoring (resource, public_ip) node:eip_agent_export_age_seconds < 120
+          and ignoring (address, state) eip_agent_resource_state{state="started"} == 0
+          and ignoring (resource, address) node:eip_agent_export_age_seconds < 120
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) has {{ $labels.public_ip }}, and does not run {{ $labels.resource }}"
+          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) has {{ $labels.address }}, and does not run {{ $labels.resource }}"
           description: >-
             Clients reach a node that does not serve. pcs status and crm_resource --why --resource {{ $labels.resource }}
             say why Pacemaker does not start it.
@@ -88,7 +88,7 @@ groups:
       - alert: EipSplitView
         # Only a node whose agent is alive can be on the other side of a split. A dead node is no split-brain.
         expr: >-
-          eip_agent_peer_seen == 0
+          eip_agent_peer_reachable == 0
           and ignoring (peer) node:eip_agent_export_age_seconds < 120
           and on (cluster_id, env, peer)
           label_replace(node:eip_agent_export_age_seconds < 120, "peer", "$1", "node_name", "(.*)")

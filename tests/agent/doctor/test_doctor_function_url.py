@@ -30,9 +30,9 @@ def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring
     ("reason", "level", "remediation"),
     [
         ("stale", "ok", ""),
-        ("doubled", "ok", ""),
+        ("duplicate", "ok", ""),
         ("not_tagged", "warning", "check the arbitration function's log"),
-        ("too_many", "warning", "run doctor again"),
+        ("rate_limited", "warning", "run doctor again"),
     ],
 )
 def test_doctor_rates_the_function_url_by_the_rejection_code(

@@ -20,7 +20,7 @@ from eip_agent.remember.sight import NEVER, Chance, PacemakerView, Sight, Word
 
 
 def said(s: Sight) -> dict[str, int]:
-    """The exported values by metric and labels, as `quorate` or `peer_seen n2`."""
+    """The exported values by metric and labels, as `quorate` or `peer_reachable n2`."""
     values: dict[str, int] = {}
     for name, labels, value in chain(of_record(s), of_cluster(s), of_resources(s, ["eip"])):
         if value is not None:
@@ -39,12 +39,12 @@ def test_the_active_node_of_a_whole_cluster() -> None:
         "pacemaker_state offline": 0,
         "quorate": 1,
         "node_healthy": 1,
-        "peer_seen n2": 1,
+        "peer_reachable n2": 1,
         "resource_state started": 1,
         "resource_state starting": 0,
         "resource_state stopped": 0,
         "resource_state failed": 0,
-        "grant_awaited": 0,
+        "address_pending": 0,
         "resource_could_run": 1,
         "failover_possible": 1,
         "address_held": 1,
@@ -80,9 +80,9 @@ def test_what_an_earlier_agent_left_on_disk_is_not_how_it_is_now() -> None:
 
 def test_a_peer_that_left_cleanly_is_neither_seen_nor_lost() -> None:
     view = dataclasses.replace(WHOLE.pacemaker, members=("n1",), left=frozenset({"n2"}))
-    assert "peer_seen n2" not in said(dataclasses.replace(WHOLE, pacemaker=view))
+    assert "peer_reachable n2" not in said(dataclasses.replace(WHOLE, pacemaker=view))
     view = dataclasses.replace(WHOLE.pacemaker, members=("n1",), lost=frozenset({"n2"}))
-    assert said(dataclasses.replace(WHOLE, pacemaker=view))["peer_seen n2"] == 0
+    assert said(dataclasses.replace(WHOLE, pacemaker=view))["peer_reachable n2"] == 0
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_a_start_that_waits_and_an_instance_that_the_control_plane_does_not_have
     status = dataclasses.replace(STATUS, addresses={"eip": other})
     words = {"eip": Word("starting", 90.0)}
     s = dataclasses.replace(WHOLE, status=status, words=words, unregistered_since=80.0)
-    assert (said(s)["grant_awaited"], said(s)["address_held"], said(s)["registered"]) == (1, 0, 0)
+    assert (said(s)["address_pending"], said(s)["address_held"], said(s)["registered"]) == (1, 0, 0)
 
 
 def test_calls_that_were_never_made_are_left_out() -> None:

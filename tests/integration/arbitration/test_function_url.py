@@ -90,8 +90,8 @@ def test_a_report_that_came_by_eventbridge_before_is_answered_too(cluster: Clust
     assert tell(cluster, report) == read_status(cluster.item())
     assert cluster.table() == before
     (line,) = lines(last(cluster))
-    assert (line["level"], line["reason"]) == ("INFO", "doubled")
-    assert metrics(last(cluster)) == [("RejectedReports", "Reason", "doubled", 1)]
+    assert (line["level"], line["reason"]) == ("INFO", "duplicate")
+    assert metrics(last(cluster)) == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
 @pytest.mark.parametrize("principal", ["n1", "operator"])

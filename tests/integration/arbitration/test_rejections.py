@@ -130,7 +130,7 @@ def test_one_that_a_newer_report_overtook_on_the_other_way_alarms_nobody(cluster
     with Untouched(cluster):
         heard = cluster.say(cluster.claims("n2", seq=76))
     assert [line["level"] for line in lines(heard)] == ["INFO"]
-    assert metrics(heard) == [("RejectedReports", "Reason", "doubled", 1)]
+    assert metrics(heard) == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
 def test_an_event_that_eventbridge_delivers_twice_is_taken_in_once(cluster: Cluster) -> None:
@@ -141,7 +141,7 @@ def test_an_event_that_eventbridge_delivers_twice_is_taken_in_once(cluster: Clus
     doubled.clear()
     assert [invocation.error for invocation in both] == [None, None]
     counted = [metric for invocation in both for metric in metrics(invocation)]
-    assert counted == [("RejectedReports", "Reason", "doubled", 1)]
+    assert counted == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
 @pytest.mark.usefixtures("untouched")

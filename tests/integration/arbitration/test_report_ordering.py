@@ -112,7 +112,7 @@ def test_the_bus_doubles_delays_and_reorders_and_the_functions_end_on_the_same_n
     tampering.clear()
     assert [invocation.error for invocation in heard] == [None] * copies
     # With this seed it is doubled and reordered: some came too late to count.
-    assert any(line.get("reason") == "doubled" for one in heard for line in lines(one))
+    assert any(line.get("reason") == "duplicate" for one in heard for line in lines(one))
     cluster.say(cluster.claims("n2", lost=()))
     cluster.say(cluster.runs("n2"))
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

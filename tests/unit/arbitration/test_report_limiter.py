@@ -62,7 +62,7 @@ def test_a_flood_is_dropped_however_little_of_it_comes_here(door: Door, share: f
     assert 0 < len(door.told) <= 60_000 / TELL_MS + 1
     reason, sentence = door.told[-1]
     number = f"{5_000 * share:.0f} reports of i-00000000000000001 dropped"
-    assert (reason, sentence) == ("too_many", f"{number}: more than {PER_SECOND:g} a second")
+    assert (reason, sentence) == ("rate_limited", f"{number}: more than {PER_SECOND:g} a second")
     assert not door.drops(1, node=2), "somebody else is heard"
     door.now_ms += 1_000
     assert door.hears(60, 1) == 60, "so is the node once it is calm"

@@ -180,4 +180,4 @@ def test_a_flood_is_dropped_before_it_reaches_the_table() -> None:
     report = snapshot.nodes[flooder].report
     assert report is not None
     assert report.seq == events[int(BURST) - 1]["detail"]["seq"]
-    assert region.told.of("rejected") == ["too_many"]
+    assert region.told.of("rejected") == ["rate_limited"]

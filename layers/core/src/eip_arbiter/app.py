@@ -112,14 +112,14 @@ class ArbitrationHandler:
         try:
             envelope = parse_url_request(request, account)
             if self._limiter.should_drop(envelope.report):
-                too_many = ReportRejected("too_many", "the node reports too often")
-                return codec.build_error_response(too_many)
+                rate_limited = ReportRejected("rate_limited", "the node reports too often")
+                return codec.build_error_response(rate_limited)
             return codec.build_state_response(
                 arbiter.on_report(envelope.report, envelope.sent_at_ms)
             )
         except ReportRejected as rejection:
             self._log_rejection(rejection, URL_SOURCE)
-            if rejection.reason == "doubled":
+            if rejection.reason == "duplicate":
                 # The same report already arrived via EventBridge. The node still needs the result.
                 state = arbiter.store.read(envelope.report.cluster_id)
                 if state is not None:

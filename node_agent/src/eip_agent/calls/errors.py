@@ -144,8 +144,8 @@ _BY_AWS_MESSAGE = {
 # The arbiter's reasons for rejecting a report that it received via the function URL.
 _BY_REJECTION = {
     "stale": ErrorCode.REPORT_SUPERSEDED,
-    "doubled": ErrorCode.REPORT_SUPERSEDED,
-    "too_many": ErrorCode.THROTTLED,
+    "duplicate": ErrorCode.REPORT_SUPERSEDED,
+    "rate_limited": ErrorCode.THROTTLED,
 }
 
 _BY_ERRNO: dict[int | None, ErrorCode] = {

@@ -29,7 +29,7 @@ METRICS = {
     "registered": "Whether the control plane knows this instance. If not, it ignores its reports.",
     "pacemaker_state": "This node's state in Pacemaker: 1 for the state that it is in.",
     "quorate": "Whether this node's side of the cluster has quorum.",
-    "peer_seen": "Whether Pacemaker and Corosync see the peer. None for one that left cleanly.",
+    "peer_reachable": "Whether Pacemaker and Corosync see the peer. None for one that left cleanly.",
     "node_healthy": "Whether Pacemaker's node health lets resources run here.",
     "resource_state": "The resource's state on this node: 1 for the state that it is in.",
     "resource_could_run": "Whether Pacemaker could run the resource here.",
@@ -37,7 +37,7 @@ METRICS = {
     "address_held": "Whether this is the active node, by the control plane's record.",
     "address_associated": "Whether the address is on this instance, by the metadata service.",
     "address_term": "The term of the last grant. It rises each time the address moves.",
-    "grant_awaited": "Whether the resource runs or starts here and waits for its address.",
+    "address_pending": "Whether the resource runs or starts here and waits for its address.",
 }
 """Every metric, without the prefix, and what it says. docs/metrics.md has the same table."""
 
@@ -85,7 +85,7 @@ def of_cluster(s: Sight) -> Iterator[Sample]:
     yield "quorate", {}, s.pacemaker.quorate
     yield "node_healthy", {}, None if s.pacemaker_trouble else not contents.failing(s)
     for peer in sorted(lost.union(s.pacemaker.members) - {s.node_name})[:MAX_NODES]:
-        yield "peer_seen", {"peer": peer}, peer not in lost
+        yield "peer_reachable", {"peer": peer}, peer not in lost
 
 
 def of_resources(s: Sight, resources: Iterable[str]) -> Iterator[Sample]:
@@ -95,7 +95,7 @@ def of_resources(s: Sight, resources: Iterable[str]) -> Iterator[Sample]:
     for name, state in states.items():
         labels = {"resource": name}
         yield from _states("resource_state", labels, state, RESOURCE_STATES)
-        yield "grant_awaited", labels, None if state == "unknown" else name in awaiting
+        yield "address_pending", labels, None if state == "unknown" else name in awaiting
         chance = contents.with_chance(s, name, ResourceState(state, 0))
         yield "resource_could_run", labels, chance.could_run
         to = chance.next_node
@@ -114,7 +114,7 @@ def _of_address(s: Sight, resource: str) -> Iterator[Sample]:
     address = s.address(resource)
     if address is None:
         return
-    labels = {"resource": resource, "public_ip": address.ip}
+    labels = {"resource": resource, "address": address.ip}
     if _is_current(s):
         yield "address_held", labels, address.holder == s.instance_id
         yield "address_term", {"resource": resource}, address.term

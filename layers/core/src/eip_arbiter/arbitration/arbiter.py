@@ -105,8 +105,8 @@ class Arbiter:
             The cluster afterwards.
 
         Raises:
-            ReportRejected: reason `incarnation_ahead`, `doubled`, `stale`, `unknown_cluster`,
-                `not_tagged`, `ambiguous_address` or `looked_up_lately`; nothing was changed.
+            ReportRejected: reason `incarnation_ahead`, `duplicate`, `stale`, `unknown_cluster`,
+                `not_tagged`, `ambiguous_address` or `describe_backoff`; nothing was changed.
         """
         self._refuse_ahead(report)
         outcome = self._record(report, said_at_ms)
@@ -534,12 +534,12 @@ class Arbiter:
 def _not_newer(report: NodeReport, known: StaleReport) -> ReportRejected:
     """Why a report is not taken in: it, or a newer one, came before it.
 
-    `doubled` is the course of things while reports go by two ways; `stale` is not.
+    `duplicate` is the course of things while reports go by two ways; `stale` is not.
     """
     overtaken_by = known.seq - report.seq
-    is_doubled = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
+    is_duplicate = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
     return ReportRejected(
-        "doubled" if is_doubled else "stale",
+        "duplicate" if is_duplicate else "stale",
         f"report {report.incarnation}.{report.seq} of {report.node_name} is not newer than "
         f"{known.incarnation}.{known.seq}, which is known",
     )

@@ -84,7 +84,7 @@ class ReportLimiter:
         sender.dropped += 1
         if not 0 <= now - sender.told_ms < TELL_MS:
             sentence = f"{sender.dropped} {what} dropped: more than {PER_SECOND:g} a second"
-            self.tell("too_many", sentence)
+            self.tell("rate_limited", sentence)
             sender.dropped, sender.told_ms = 0, now
         return True
 
@@ -150,7 +150,7 @@ class DescribeBackoff:
 
         Raises:
             ReportRejected: during the pause, with the reason of the last refusal, or with
-                `looked_up_lately` where there was none.
+                `describe_backoff` where there was none.
         """
         instance_id = report.instance_id
         last = self._last.get(instance_id)
@@ -160,7 +160,7 @@ class DescribeBackoff:
                 pause_ms = FIRST_PAUSE_MS
             if 0 <= now_ms - last.at_ms < pause_ms:
                 raise last.refusal or ReportRejected(
-                    "looked_up_lately",
+                    "describe_backoff",
                     f"EC2 was asked about {instance_id} a moment ago; it is asked again within "
                     f"{pause_ms // 1000} s",
                 )

@@ -18,7 +18,7 @@ from aws_lambda_powertools.metrics import EphemeralMetrics, MetricUnit
 ALARMING = frozenset({"EventsLost"})
 """Events that an alarm watches: they count for the stack as well."""
 
-USUAL = frozenset({"doubled"})
+USUAL = frozenset({"duplicate"})
 """Reasons to reject a report that no alarm counts: an urgent one comes by two ways."""
 
 
