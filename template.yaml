@@ -915,7 +915,7 @@ Resources:
               "title": "Clusters with problems", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Maximum", "period": 60, "yAxis": {"left": {"min": 0}},
               "metrics": [
-                ["EipArbiter/${AWS::StackName}", "Down", "Stack", "${AWS::StackName}", {"label": "down"}],
+                ["EipArbiter/${AWS::StackName}", "Down", "Stack", "${AWS::StackName}", {"label": "DOWN"}],
                 ["EipArbiter/${AWS::StackName}", "AtRisk", "Stack", "${AWS::StackName}", {"label": "at risk"}],
                 ["EipArbiter/${AWS::StackName}", "Unchecked", "Stack", "${AWS::StackName}", {"label": "not checked"}]]}},
             {"type": "metric", "x": 8, "y": 15, "width": 8, "height": 6, "properties": {

@@ -43,12 +43,12 @@ Conditions:
   HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
 
 Resources:
-  # The key opens the alert, finds it again, and closes it. Notes wake nobody.
-  Down:
+  # The key opens the alert, finds it again, and closes it. Problems of severity info do not page.
+  Critical:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [down]}}
+      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [critical]}}
       Targets:
         - Id: Pager
           Arn: !GetAtt Pager.Arn
@@ -69,12 +69,12 @@ Resources:
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
-  AtRisk:
+  Warning:
     # The same but for the severity: CloudFormation knows no YAML aliases.
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [at risk]}}
+      EventPattern: {source: [eip-arbiter], detail-type: [Problem Opened], detail: {severity: [warning]}}
       Targets:
         - Id: Pager
           Arn: !GetAtt Pager.Arn
@@ -95,7 +95,7 @@ Resources:
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
-  Ended:
+  Resolved:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName

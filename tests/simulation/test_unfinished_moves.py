@@ -135,7 +135,7 @@ def test_ip_stays_when_another_agent_moved_it_to_a_third_node_without_an_agent(s
     stage.world.weather.clear()
     for _ in range(18):
         assert seconds_misplaced(stage, 7) == 0
-        assert get_severity(stage) == "at risk"
+        assert get_severity(stage) == "warning"
 
 
 @pytest.mark.parametrize("fault", ["Corosync dies", "instance stops"])

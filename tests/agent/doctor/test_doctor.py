@@ -109,12 +109,14 @@ def test_the_doctor_with_an_agent_that_runs(node: FakeNode) -> None:
 def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) -> None:
     """Without what is over, and without what only follows from another problem."""
     command = "eip-arbiter failover web --force"
-    down = Problem("web", "eip", "down", "down", "DOWN: web.", "n2 is\x1b[2J off.", command=command)
+    down = Problem(
+        "web", "eip", "down", "critical", "DOWN: web.", "n2 is\x1b[2J off.", command=command
+    )
     episodes = {
         "now": AlertState(down),
-        "over": AlertState(Problem("web", "", "paused", "note", "It is paused."), cleared_at_ms=1),
+        "over": AlertState(Problem("web", "", "paused", "info", "It is paused."), cleared_at_ms=1),
         "follows": AlertState(
-            Problem("web", PEER, "node", "at risk", "n2 is off.", cause=down.key)
+            Problem("web", PEER, "node", "warning", "n2 is off.", cause=down.key)
         ),
     }
     node.region.found = json.dumps(asdict(CheckResult(alerts=episodes)))

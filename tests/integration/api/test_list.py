@@ -63,13 +63,13 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
     assert len(answer["clusters"]) == USUAL_CLUSTERS
     assert answer["left_out"] == len(NAMES) - USUAL_CLUSTERS
     assert answer["sentence"].startswith("DOWN: nobody serves c123 ")
-    assert answer["sentence"].endswith(" 300 clusters: 1 down, 299 ok.")
+    assert answer["sentence"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
     worst, well, *_ = answer["clusters"]
-    assert (worst["cluster"], worst["state"]) == ("c123", "critical")
+    assert (worst["cluster"], worst["state"]) == ("c123", "down")
     assert (well["cluster"], well["state"], well["needs"]) == ("c000", "ok", [])
 
 
-def test_what_cannot_be_read_or_understood_is_critical_and_says_why(settled: Cluster) -> None:
+def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster) -> None:
     ill = {"b": without_nodes, "c": absurd}
     with fleet(settled, ["a", "b", "c"], ill):
         memory = DynamoDbMemory(settled.aws.client("dynamodb", "lab"), settled.table_name)
@@ -77,9 +77,9 @@ def test_what_cannot_be_read_or_understood_is_critical_and_says_why(settled: Clu
         answer = listed(settled)
     said = {c["cluster"]: (c["state"], c["needs"][:1]) for c in answer["clusters"]}
     assert said == {
-        "b": ("critical", [UNREAD.format("b") + "its item is broken: KeyError: 'm'."]),
-        "c": ("critical", [said["c"][1][0]]),
-        "d": ("critical", [UNREAD.format("d") + "the table has no state of it."]),
+        "b": ("down", [UNREAD.format("b") + "its item is broken: KeyError: 'm'."]),
+        "c": ("down", [said["c"][1][0]]),
+        "d": ("down", [UNREAD.format("d") + "the table has no state of it."]),
         "a": ("ok", []),
     }
     assert said["c"][1][0].startswith(UNREAD.format("c") + "TypeError: ")
@@ -122,13 +122,13 @@ def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     )
 
 
-def test_a_table_that_answers_no_batch_makes_every_cluster_critical(
+def test_a_table_that_answers_no_batch_makes_every_cluster_down(
     aws: EmbeddedAws, settled: Cluster
 ) -> None:
     with fleet(settled, ["a", "b"]):
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         answer = listed(settled)
-    assert [c["state"] for c in answer["clusters"]] == ["critical"] * 2
+    assert [c["state"] for c in answer["clusters"]] == ["down"] * 2
     assert answer["sentence"].startswith(UNREAD.format("a") + "DynamoDB did not answer")
 
 

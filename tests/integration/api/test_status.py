@@ -20,7 +20,7 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     status = cluster.operate("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
     assert status["sentence"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
-    assert (status["severity"], status["state"], status["problems"]) == ("ok", "ok", [])
+    assert (status["severity"], status["state"], status["problems"]) == (None, "ok", [])
     assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]
     assert (address["resource"], address["public_ip"]) == ("eip", cluster.public_ip)
@@ -86,7 +86,7 @@ def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, loc
     local.hear(cluster.runs("n1", state="stopped", for_ms=30_000))
     status = local.operate({"verb": "status", "cluster": cluster.id})
     down, silent = status["problems"]
-    assert (status["severity"], status["state"]) == ("down", "critical")
+    assert (status["severity"], status["state"]) == ("critical", "down")
     assert status["sentence"] == (
         f"DOWN: nobody serves {cluster.id} ({cluster.public_ip}). "
         "n1 does not run eip. n2 stopped reporting 65 s ago."

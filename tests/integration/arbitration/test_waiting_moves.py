@@ -101,7 +101,7 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
 ) -> None:
     local.hear(unfinished.stands_by("n2"), after_seconds=120)
     problems = local.operate({"verb": verb, "cluster": unfinished.id})["problems"]
-    assert {problem["severity"] for problem in problems} == {"at risk"}
+    assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
     assert unfinished.instance("n2") not in [problem["about"] for problem in problems]
@@ -132,7 +132,7 @@ def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
     if not metadata_shows_it:
         watched.look(1)
     assert cluster.address.phase is Phase.MOVING
-    assert local.operate({"verb": "status", "cluster": cluster.id})["severity"] == "down"
+    assert local.operate({"verb": "status", "cluster": cluster.id})["severity"] == "critical"
 
 
 def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(

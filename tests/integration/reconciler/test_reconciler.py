@@ -205,7 +205,7 @@ class TestWhileAwsFails:
         aws.faults.clear()
         aws.faults.set("error", principal="local", operation="Publish", status=400)
         watched.look()
-        assert watched.seen.alerts[f"{watched.cluster.id}/eip/down"].notified_severity == "down"
+        assert watched.seen.alerts[f"{watched.cluster.id}/eip/down"].notified_severity == "critical"
 
     def test_people_hear_of_an_outage_while_ec2_does_not_answer(
         self, aws: EmbeddedAws, watched: Watched
@@ -215,7 +215,7 @@ class TestWhileAwsFails:
         aws.faults.set("error", principal="local", service="ec2", status=400)
         with pytest.raises(Ec2Error):
             watched.look()
-        assert [each.detail["severity"] for each in watched.heard.said] == ["down"]
+        assert [each.detail["severity"] for each in watched.heard.said] == ["critical"]
         assert watched.gauges[-1] == {**CALM, "Down": 1, "Unchecked": 1}
 
     def test_after_an_outage_of_its_own_the_arbiter_says_so_and_blames_no_node(
@@ -253,14 +253,16 @@ class TestWithoutReports:
         watched.look()
         watched.look()
         (told,) = watched.heard.said
-        assert told.detail["severity"] == "down"
+        assert told.detail["severity"] == "critical"
         assert cluster.address.phase is Phase.MOVING
 
 
 def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
     word = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
-    problem = Problem("web", "eip", "down", "down", "“a”", remediation={"verb": "resume"})
-    seen = CheckResult({"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "down", 2, 3)})
+    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"verb": "resume"})
+    seen = CheckResult(
+        {"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
+    )
     memory = DynamoDbMemory(watched.local.dynamodb, watched.cluster.table_name)
     memory.save_check(watched.cluster.id, seen)
     assert memory.read_last_check(watched.cluster.id) == seen

@@ -213,7 +213,7 @@ def test_of_addresses_that_ec2_does_not_tell_of_nothing_is_believed(
     assert "AccessDenied" in word.describe_error
     assert (word.wrong_location, word.is_untagged) == ("", False), "that would be evidence"
     (found,) = [each.problem for each in seen.alerts.values()]
-    assert (found.severity, "AccessDenied" in found.details) == ("at risk", True), found.details
+    assert (found.severity, "AccessDenied" in found.details) == ("warning", True), found.details
 
 
 def test_all_routes_that_somebody_deleted_are_back_after_one_look(

@@ -95,7 +95,7 @@ def test_every_action_stands_right_behind_its_own_button(name: str) -> None:
 
 def test_the_fleet_begins_with_its_totals_and_the_worst() -> None:
     said = text(PAGES["the fleet"])
-    assert said.startswith("300 clusters 1 down 2 at risk 2 note 295 ok as of 2026-11-22 13:00")
+    assert said.startswith("300 clusters 1 DOWN 2 at risk 2 info 295 ok as of 2026-11-22 13:00")
     order = [label for label in labels(PAGES["the fleet"]) if "-" not in label]
     assert order == ["mail", "payments", "search", "chat", "wiki"]
     assert "n2 is unhealthy: its agent reports “/srv is read-only”" in said

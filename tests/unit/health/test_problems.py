@@ -181,89 +181,92 @@ UNASKED: dict[str, Any] = {"could_run": None, "next_node": None}
 NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
 SERVED = {
     # The cluster, its one cause, that one's severity, whether a failover would work, and why.
-    "a silent standby": (of(n1(), n2(ago_ms=22_001)), NODE_2, "at risk", "no", "n2 stopped"),
-    "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "at risk", "no", "contact"),
-    "a stopping standby": (of(n1(), going("stopping", n2())), NODE_2, "at risk", "no", "says EC2"),
-    "a standby that never spoke": (of(n1(), node(2, None)), NODE_2, "at risk", "no", "never"),
-    "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "at risk", "no", "“/a full”"),
-    "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "at risk", "no", "failed to run"),
-    "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "at risk", "no", "cli-ban-eip"),
-    "a standby that EC2 refuses": (of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "at risk", "no", "No"),
+    "a silent standby": (of(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
+    "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact"),
+    "a stopping standby": (of(n1(), going("stopping", n2())), NODE_2, "warning", "no", "says EC2"),
+    "a standby that never spoke": (of(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
+    "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
+    "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),
+    "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
+    "a standby that EC2 refuses": (of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No"),
     "a standby without the private address": (
-        of(at={"private_ip_index": 1}), NODE_2, "at risk", "no", "has no private address number 1",
+        of(at={"private_ip_index": 1}), NODE_2, "warning", "no", "has no private address number 1",
     ),
     "a standby with an Elastic IP": (
         of(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
-        NODE_2, "at risk", "no", "would lose its own Elastic IP 198.51.100.7",
+        NODE_2, "warning", "no", "would lose its own Elastic IP 198.51.100.7",
     ),
     "a silent holder in its peer's sight": (
-        of(n1(ago_ms=60_000), n2()), NODE_1, "at risk", "yes", "n1 stopped reporting 60 s ago",
+        of(n1(ago_ms=60_000), n2()), NODE_1, "warning", "yes", "n1 stopped reporting 60 s ago",
     ),
     "a blind holder": (
         of(n1(state="unknown", pacemaker_state="unknown"), n2()),
-        NODE_1, "at risk", "yes", "cannot read Pacemaker",
+        NODE_1, "warning", "yes", "cannot read Pacemaker",
     ),
     "a holder that does not watch it": (
-        of(n1(resources={}), n2()), NODE_1, "at risk", "yes", "cannot tell whether eip runs",
+        of(n1(resources={}), n2()), NODE_1, "warning", "yes", "cannot tell whether eip runs",
     ),
     "a holder that is being moved off": (
-        of(n1(**BANNED), n2()), NODE_1, "at risk", "yes", "cannot keep running eip",
+        of(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
     ),
     "a split-brain": (
         of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
-        "split-brain", "at risk", "no", "split-brain, n2 cannot reach n1. n1 keeps the address.",
+        "split-brain", "warning", "no", "split-brain, n2 cannot reach n1. n1 keeps the address.",
     ),
-    "two copies": (of(n1(), holding(2, public_ips=())), "eip/multiple-active", "at risk", "no", "same time"),
+    "two copies": (
+        of(n1(), holding(2, public_ips=())), "eip/multiple-active", "warning", "no", "same time",
+    ),
     "maintenance": (
         of(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
-        "maintenance", "at risk", "no", "moves nothing",
+        "maintenance", "warning", "no", "moves nothing",
     ),
-    "no other node": (of(n1()), "eip/failover", "at risk", "no", "has no other node"),
+    "no other node": (of(n1()), "eip/failover", "warning", "no", "has no other node"),
     "no quorum to spare": (
-        of(n1(), n2(**NO_QUORUM)), "eip/failover", "at risk", "no", "quorum",
+        of(n1(), n2(**NO_QUORUM)), "eip/failover", "warning", "no", "quorum",
     ),
-    "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "at risk", "no", "on n9,"),
+    "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
     "no word of the scheduler": (
-        of(n1(), n2(**UNASKED, **CIB_DENIED)), "eip/failover", "at risk", "unknown", "“denied”",
+        of(n1(), n2(**UNASKED, **CIB_DENIED)), "eip/failover", "warning", "unknown", "“denied”",
     ),
-    "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "at risk", "unknown", "yet"),
-    "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "at risk", "no", "both"),
-    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "at risk", "no", "has lost its tag"),
+    "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
+    "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both"),
+    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its tag"),
     "a move that the node sees and EC2 does not confirm": (
-        of(at={"phase": Phase.MOVING}), "eip/failover", "at risk", "no", "has not confirmed",
+        of(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
     ),
-    "a second address with the same tag": (of(tags=("a and b",)), "tags", "note", "yes", "A and b"),
-    "a pause": (of(**PAUSED), "pause", "note", "by order only", "paused until 13:01 UTC"),
-    "a reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "note", "no", "paused"),
+    "a second address with the same tag": (of(tags=("a and b",)), "tags", "info", "yes", "A and b"),
+    "a pause": (of(**PAUSED), "pause", "info", "by order only", "paused until 13:01 UTC"),
+    "a reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused"),
     "an order that waits": (
-        of(n1(**BANNED), n2(**UNASKED), at=ORDER), "eip/failover-pending", "note", "unknown", "has not seen",
+        of(n1(**BANNED), n2(**UNASKED), at=ORDER),
+        "eip/failover-pending", "info", "unknown", "has not seen",
     ),
     "no metadata": (
-        of(n1(), n2(public_ips=None)), f"{N2}/metadata", "note", "yes", "its metadata service",
+        of(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its metadata service",
     ),
     "a copy": (
         of(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
-        f"{N3}/unverified", "note", "yes", "Corosync cluster drill",
+        f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
     ),
     "one of two standbys is sick": (
-        of(n1(), n2(), n2(3, failing=("x",))), NODE_3, "note", "yes", "n3 cannot take over",
+        of(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
     ),
     "one of two standbys is dead": (
-        of(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "at risk", "yes", "n3 stopped reporting",
+        of(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
     ),
     "the quorum needs the dead standby": (
-        of(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "at risk", "no", "n3 stopped",
+        of(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
     ),
     "Pacemaker would choose the sick standby": (
         of(n1(), n2(next_node="n3"), n2(3, next_node="n3", failing=("x",))),
-        NODE_3, "at risk", "no", "n3 is unhealthy",
+        NODE_3, "warning", "no", "n3 is unhealthy",
     ),
     "the only standby that may serve is dead": (
-        of(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "at risk", "no", "n2 stopped",
+        of(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
     ),
     "one of three is cut off": (
         of(n1(**THREE), n2(**THREE, next_node=""), n2(3, **ALONE)),
-        NODE_3, "at risk", "no", "n3 cannot reach n1, and has no quorum",
+        NODE_3, "warning", "no", "n3 cannot reach n1, and has no quorum",
     ),
 }  # fmt: skip
 
@@ -318,7 +321,7 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
     ids=["asked", "deleted", "a migration", "in use elsewhere", "an old start", "all by hand"],
 )
 def test_what_is_not_known_to_be_down_is_not_called_so(cluster: ClusterHealth) -> None:
-    assert cluster.severity in ("at risk", "note")
+    assert cluster.severity in ("warning", "info")
 
 
 @pytest.mark.parametrize(("group", "keys"), [("g", ["db/down"]), ("", ["db/down", "eip/down"])])

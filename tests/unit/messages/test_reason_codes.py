@@ -71,4 +71,4 @@ def test_second_standby_is_a_problem_if_it_has_failed_or_its_reason_is_unknown()
 
 def test_running_service_is_not_reported_as_down_for_an_unknown_reason() -> None:
     cluster = of(n1(could_run=False, reason_code=ReasonCode.UNKNOWN), n2())
-    assert cluster.severity == "at risk"
+    assert cluster.severity == "warning"

@@ -29,7 +29,7 @@ METRICS = {
     "registered": "Whether the control plane knows this instance. If not, it ignores its reports.",
     "pacemaker_state": "This node's state in Pacemaker: 1 for the state that it is in.",
     "quorate": "Whether this node's side of the cluster has quorum.",
-    "peer_reachable": "Whether Pacemaker and Corosync see the peer. None for one that left cleanly.",
+    "peer_reachable": "Whether Pacemaker and Corosync reach the peer. Absent if it left cleanly.",
     "node_healthy": "Whether Pacemaker's node health lets resources run here.",
     "resource_state": "The resource's state on this node: 1 for the state that it is in.",
     "resource_could_run": "Whether Pacemaker could run the resource here.",

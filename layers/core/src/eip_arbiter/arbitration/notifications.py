@@ -1,7 +1,7 @@
 """What is told on the bus, and to people: an address moved, a problem opened or resolved.
 
-It is sent after the state has settled: telling must never hurt a move. `events/notifications/` has a
-sample of each kind, and `events/` its schema.
+It is sent after the state has settled: telling must never hurt a move. `events/notifications/` has
+a sample of each kind, and `events/` its schema.
 """
 
 from __future__ import annotations
