@@ -631,7 +631,7 @@ Resources:
         - >-
           The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
           Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for ReconcilerMemory.
-          Type: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
+          Run: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}the-per-minute-check-fails
         - &Runbook
@@ -656,7 +656,7 @@ Resources:
         - >-
           An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
           not affected. The log line "was not sent" has the whole event, and the history has every move.
-          Type: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
+          Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-lost
         - *Runbook
@@ -682,7 +682,7 @@ Resources:
           The arbitration function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
           lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
           has no level: search for record.status = "timeout", which means a slow AWS API.
-          Type: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
+          Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}the-arbitration-function-fails
         - *Runbook
@@ -724,7 +724,7 @@ Resources:
           An event was given up, because its function failed or could not be invoked. The messages in the
           dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
           the next one contains everything again.
-          Type: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
+          Run: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-is-in-the-dead-letter-queue
         - *Runbook
@@ -751,7 +751,7 @@ Resources:
           Lambda had no capacity for some reports, so failovers may be late. The account's concurrent executions or
           those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
           and ask AWS for a higher quota: a new account has 10.
-          Type: aws lambda get-account-settings --region ${AWS::Region}
+          Run: aws lambda get-account-settings --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}lambda-is-throttled
         - *Runbook
@@ -794,7 +794,7 @@ Resources:
           one error is enough (ArbitrationErrorsAlarm needs two minutes of them): search the log of the arbitration function
           for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
           was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
-          Type: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
+          Run: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-dropped
         - *Runbook
@@ -883,7 +883,7 @@ Resources:
           The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
           neither keep nor get an address. The WARNING lines in the log of the arbitration function say which node and
           why. The dashboard shows the same reasons.
-          Type: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
+          Run: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}a-nodes-reports-are-rejected
         - *Runbook

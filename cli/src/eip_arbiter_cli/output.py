@@ -53,7 +53,7 @@ def span(seconds: float) -> str:
     return f"{int(seconds // size)} {unit}"
 
 
-def clusters(answer: Mapping[str, Any]) -> RenderableType:
+def clusters(answer: Mapping[str, Any]) -> RenderableRun:
     """`list`: a row for each address, in the arbiter's order, which has the worst first."""
     table = _table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for cluster in answer["clusters"]:
@@ -65,7 +65,7 @@ def clusters(answer: Mapping[str, Any]) -> RenderableType:
     return Group(*problems([each for each in found if not each["cause"]]), table, *more)
 
 
-def status(answer: Mapping[str, Any]) -> RenderableType:
+def status(answer: Mapping[str, Any]) -> RenderableRun:
     """`status`: the problems first, then where each address is, then each node's last report."""
     addresses = _table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for address in answer["addresses"]:
@@ -89,7 +89,7 @@ def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[Render
         parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
         # A line that the terminal breaks by itself is pasted as one.
         is_typed = each.get("action") == typed
-        todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Type: {each['command']}"
+        todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Run: {each['command']}"
         parts.append(Segments([Segment(f"  {todo}\n\n")]))
     return parts
 
@@ -115,7 +115,7 @@ def _node(node: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def history(answer: Mapping[str, Any]) -> RenderableType:
+def history(answer: Mapping[str, Any]) -> RenderableRun:
     """`history`: newest first."""
     table = _table("TIME", "RESOURCE", "TERM", "RULE", "WHAT AND WHY")
     for line in answer["lines"]:
@@ -129,7 +129,7 @@ def history(answer: Mapping[str, Any]) -> RenderableType:
     return table
 
 
-def checks(answer: Mapping[str, Any]) -> RenderableType:
+def checks(answer: Mapping[str, Any]) -> RenderableRun:
     """`doctor`: the problems, then what else was checked."""
     table = _table("RESULT", "CHECK", "FINDING")
     for check in answer["checks"][len(answer["problems"]) :]:
@@ -139,7 +139,7 @@ def checks(answer: Mapping[str, Any]) -> RenderableType:
     return Group(*first, table)
 
 
-def plan(answer: Mapping[str, Any]) -> RenderableType:
+def plan(answer: Mapping[str, Any]) -> RenderableRun:
     """`plan`: where each address would go, and what speaks against it."""
     table = _table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
     for address in answer["addresses"]:

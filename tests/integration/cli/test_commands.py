@@ -77,8 +77,8 @@ class TestLooking:
         other = "status" if verb == "doctor" else "doctor"
         own = run(verb, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own
-        assert "Type:" not in own
-        assert f"  Type: eip-arbiter {verb} {web.id} " in run(other, web.id).out
+        assert "Run:" not in own
+        assert f"  Run: eip-arbiter {verb} {web.id} " in run(other, web.id).out
 
     def test_of_a_silent_node_status_shows_its_last_word_as_such(
         self, web: Cluster, capsys: pytest.CaptureFixture[str]

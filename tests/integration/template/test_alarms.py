@@ -91,7 +91,7 @@ def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
     for alarm in alarms(resources):
         assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "AlertTopic"}]
         text, _ = alarm["AlarmDescription"]["Fn::Sub"]
-        said, typed, clusters, runbook = re.split(r" (?:Type|Clusters|Runbook): ", text)
+        said, typed, clusters, runbook = re.split(r" (?:Run|Clusters|Runbook): ", text)
         assert len(said.split()) >= 20
         assert typed.startswith(("aws ", "eip-arbiter "))
         assert clusters.endswith("#dashboards:name=${CloudWatchDashboard}")

@@ -161,7 +161,7 @@ SCENARIOS = {
     "forced": Scenario(f"{SWITCHOVER} --force --dry-run", Exit.OK, "Forced", standby=BANNED),
     "already active": Scenario("switchover web --to n1 --yes", Exit.REFUSED),
     "unknown cluster": Scenario("status www", Exit.REFUSED, "no cluster 'www'; there is: web"),
-    "status": Scenario("status web", Exit.PROBLEMS, "Type: ", standby=BANNED),
+    "status": Scenario("status web", Exit.PROBLEMS, "Run: ", standby=BANNED),
     "doctor": Scenario("doctor web", Exit.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
     "list": Scenario("list", Exit.OK),
     "history": Scenario("history web", Exit.OK, "R050"),

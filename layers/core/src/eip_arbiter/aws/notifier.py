@@ -86,8 +86,8 @@ class AwsNotifier:
 
 
 def format_email(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
-    """The fact, why, and what to type. A command has a line of its own."""
-    parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Type:\n{detail['command']}"]
+    """Return the email body: the message, its details, and the command on a line of its own."""
+    parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Run:\n{detail['command']}"]
     region, url = settings.region, settings.runbook_url
     console = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
     runbook = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
