@@ -20,7 +20,7 @@ def counts() -> dict[str, int]:
     return {
         "a calm report, bytes": len(json.dumps(report, separators=(",", ":"))),
         "the answer to it by the function's URL, bytes": len(
-            codec.build_state_response(snapshot)["body"]
+            json.dumps(codec.encode_state_response(snapshot), separators=(",", ":"))
         ),
         **{f"{name} of a look at {CLUSTERS:,} clusters": calls[name] for name in sorted(calls)},
     }

@@ -1,24 +1,24 @@
-"""Node reports and EC2 state changes in, at most one move of each address out.
+"""The arbitration function: receives node reports and EC2 state changes, and moves addresses.
 
-Heartbeats keep this function's environment warm for the failover, so arbitration and the move are
-one function, and every client that a move needs is made when the environment starts.
+Heartbeats keep this function's execution environment warm for a failover. That is why one function
+both decides and moves, and why every client that a move needs is created at startup.
 """
 
 from __future__ import annotations
 
 import os
+from typing import Any
 
 import boto3
-from eip_arbiter.app import ArbitrationHandler, build_arbiter
-from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.app import App
+from eip_arbiter.arbitration.handler import ArbitrationHandler
+from eip_arbiter.aws.codec import encode_state_response
+from eip_arbiter.ports import LambdaContext
 
-telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
-arbiter = build_arbiter(
-    os.environ,
-    dynamodb=boto3.client("dynamodb", config=DYNAMODB_CONFIG),
-    ec2=boto3.client("ec2", config=EC2_CONFIG),
-    events=boto3.client("events", config=EVENTS_CONFIG),
-    telemetry=telemetry,
-)
-lambda_handler = ArbitrationHandler(arbiter)
+app = App(os.environ, boto3.client)
+handler = ArbitrationHandler(app.create_arbiter(), encode_state_response)
+
+
+def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any] | None:
+    """Handle one EventBridge event or one request to the function URL."""
+    return handler(event, context)

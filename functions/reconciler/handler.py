@@ -1,39 +1,29 @@
-"""Each minute: carries on what no report carries on, and tells people of problems."""
+"""The reconciler function: once a minute, does the work that no report triggers, and alerts."""
 
 from __future__ import annotations
 
 import os
+from typing import Any
 
 import boto3
-from eip_arbiter.app import build_arbiter
-from eip_arbiter.aws.clients import (
-    DYNAMODB_CONFIG,
-    EC2_CONFIG,
-    EC2_RECONCILER_CONFIG,
-    EVENTS_CONFIG,
-)
+from eip_arbiter.app import App
+from eip_arbiter.aws.clients import EC2_RECONCILER_CONFIG
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.aws.telemetry import PowertoolsTelemetry
-from eip_arbiter.config import read_settings
-from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
+from eip_arbiter.ports import LambdaContext
+from eip_arbiter.reconciler.loop import Reconciler
 
-# Before the clients are made: it keeps botocore from telling where it found its credentials.
-telemetry = PowertoolsTelemetry(os.environ.get("STACK_NAME", ""))
-dynamodb = boto3.client("dynamodb", config=DYNAMODB_CONFIG)
-arbiter = build_arbiter(
-    os.environ,
-    dynamodb=dynamodb,
-    ec2=boto3.client("ec2", config=EC2_CONFIG),
-    events=boto3.client("events", config=EVENTS_CONFIG),
-    telemetry=telemetry,
+app = App(os.environ, boto3.client)
+ec2 = boto3.client("ec2", config=EC2_RECONCILER_CONFIG)
+reconciler = Reconciler(
+    arbiter=app.create_arbiter(),
+    ec2=build_ec2(app.settings, ec2, config=EC2_RECONCILER_CONFIG),
+    fleet_store=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
+    gauges=app.telemetry.gauges,
+    cli_options=app.settings.cli_options,
 )
-settings, looks = read_settings(os.environ), boto3.client("ec2", config=EC2_RECONCILER_CONFIG)
-watch = Reconciler(
-    arbiter=arbiter,
-    ec2=build_ec2(settings, looks, config=EC2_RECONCILER_CONFIG),
-    fleet_store=DynamoDbFleetStore(dynamodb, settings.table_name),
-    gauges=telemetry.gauges,
-    cli_options=settings.cli_options,
-)
-lambda_handler = ReconcilerHandler(watch)
+
+
+def lambda_handler(event: Any, context: LambdaContext) -> dict[str, int]:
+    """Check every cluster once."""
+    return reconciler(event, context)

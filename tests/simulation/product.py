@@ -32,8 +32,8 @@ from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.queries import Inspection
-from eip_arbiter.app import ArbitrationHandler
 from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
     HEARTBEAT,
@@ -47,7 +47,7 @@ from eip_arbiter.aws.clients import (
     EC2_RECONCILER_CONFIG,
     EC2_ROUTE_READ_CONFIG,
 )
-from eip_arbiter.aws.codec import encode_state_for_nodes
+from eip_arbiter.aws.codec import encode_state_for_nodes, encode_state_response
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.ec2 import Kinds
 from eip_arbiter.aws.routes import ROUTE_KIND, ROUTE_TAG_PREFIX, TAG_ROUTES, RouteProvider, RouteSet
@@ -97,7 +97,7 @@ from eip_arbiter.ports import (
     TagScan,
     Unregistered,
 )
-from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
+from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 

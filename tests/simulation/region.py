@@ -30,8 +30,8 @@ from simulation.product import (
     Ec2Error,
     Inspection,
     Kinds,
-    ReconcilerHandler,
     Settings,
+    encode_state_response,
     load_policy,
 )
 from simulation.product import Reconciler as WatchFunction
@@ -138,7 +138,10 @@ class Region:
 
     @arbiter.setter
     def arbiter(self, arbiter: Arbiter) -> None:
-        self._arbiter, self._arbitration = arbiter, ArbitrationHandler(arbiter)
+        self._arbiter, self._arbitration = (
+            arbiter,
+            ArbitrationHandler(arbiter, encode_state_response),
+        )
 
     def _context(self, request_id: str = "") -> FakeLambdaContext:
         """Return the Lambda context of the invocation that is running."""
@@ -230,7 +233,7 @@ class Region:
         self.loop.at(WATCH_SECONDS, self._look)
         memory = WatchMemory(self, self._seen_by_watch)
         preflight = Preflight(self)
-        handler = ReconcilerHandler(WatchFunction(self.arbiter, preflight, memory, lambda _: None))
+        handler = WatchFunction(self.arbiter, preflight, memory, lambda _: None)
         self.invoke(lambda: handler({}, self._context()), retries=0, seconds=WATCH_FUNCTION_SECONDS)
 
     def publish(self, handle: Callable[[], None]) -> None:

@@ -13,9 +13,10 @@ from typing import Any
 
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.queries import Inspection
-from eip_arbiter.app import ArbitrationHandler
 from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
+from eip_arbiter.aws.codec import encode_state_response
 from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node
 from eip_arbiter.health.models import CheckResult, ProbeResult
 from eip_arbiter.health.problems import ClusterRecord
@@ -146,7 +147,7 @@ class Region:
 
     def handle(self, event: Any) -> None:
         """Invoke the arbitration handler in a new execution environment."""
-        ArbitrationHandler(self.arbiter)(event, CONTEXT)
+        ArbitrationHandler(self.arbiter, encode_state_response)(event, CONTEXT)
 
     def operate(self, payload: Any) -> Any:
         """As an operator would invoke it."""

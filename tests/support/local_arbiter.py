@@ -138,7 +138,7 @@ class Local:
         environment = aws.functions.get("Arbitration").spec.environment
         self.settings = read_settings(environment)
         assembled = build_arbiter(
-            environment,
+            read_settings(environment),
             dynamodb=dynamodb,
             ec2=ec2,
             events=client(aws, "events", EVENTS_CONFIG),

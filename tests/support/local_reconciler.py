@@ -12,7 +12,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import FleetReader
 from eip_arbiter.ports import TagScan
-from eip_arbiter.reconciler.loop import Reconciler, ReconcilerHandler
+from eip_arbiter.reconciler.loop import Reconciler
 
 from support.cluster_driver import Cluster
 from support.lambda_context import FakeLambdaContext
@@ -87,7 +87,7 @@ class Watched:
     def look(self, after_seconds: float = 60) -> dict[str, int]:
         self.local.wait(after_seconds)
         context = FakeLambdaContext(self.local.timeouts_ms["Reconciler"])
-        return ReconcilerHandler(self.watch)({}, context)
+        return self.watch({}, context)
 
     def calm(self, **of_n2: Any) -> None:
         """Both nodes report, as they do between two looks."""

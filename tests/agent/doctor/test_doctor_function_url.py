@@ -13,13 +13,13 @@ from eip_agent.calls.exchange import Exchange
 from eip_agent.doctor.region import try_second_way
 from eip_agent.observe.metadata import Keyring, MetadataService
 from eip_agent.settings import Settings
-from eip_arbiter.aws import codec
+from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
 
 
 def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring]:
     """Make the fake function URL return the arbiter's real response for a rejected report."""
-    response = codec.build_error_response(ReportRejected(reason, message))
+    response = build_error_response(ReportRejected(reason, message))
     node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
     settings = Settings(region="eu-central-1", function_url=node.url)
     return settings, Keyring(MetadataService(node.url), KEYS)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.arbitration.history import format_timestamp
+from eip_arbiter.text import format_timestamp
 from support.cluster_driver import Cluster
 from support.invocations import lines, rules
 from support.local_arbiter import Local

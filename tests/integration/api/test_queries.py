@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.arbitration.history import format_timestamp
 from eip_arbiter.health.models import CheckResult, Ec2Findings
-from eip_arbiter.text import format_time
+from eip_arbiter.text import format_time, format_timestamp
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
 from support.local_reconciler import writable

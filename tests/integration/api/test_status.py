@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from eip_arbiter.api.failover import ORDER_MS
-from eip_arbiter.arbitration.history import format_timestamp
+from eip_arbiter.text import format_timestamp
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from eip_arbiter.app import ArbitrationHandler
+from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.ratelimit import BURST
+from eip_arbiter.aws.codec import encode_state_response
 from hypothesis import given
 from hypothesis import strategies as st
 from support import builders
@@ -171,7 +172,7 @@ def test_what_the_schema_allows_of_a_tagged_node_is_taken_in(detail: dict[str, A
 
 def test_a_flood_is_dropped_before_it_reaches_the_table() -> None:
     region, (_, flooder, *_) = Region(), OF_CLUSTER["web"]
-    handler = ArbitrationHandler(region.arbiter)
+    handler = ArbitrationHandler(region.arbiter, encode_state_response)
     events = [region.event("web", flooder, 2) for _ in range(500)]
     for event in events:
         handler(event, CONTEXT)

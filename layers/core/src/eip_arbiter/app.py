@@ -1,27 +1,24 @@
-"""The arbiter itself, from a function's settings and its AWS clients."""
+"""The wiring that the four Lambda functions share.
+
+The arbitration function imports this module, so it must not import code that only the other
+functions need. Each module in `functions/` adds the parts of its own function.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from eip_contract.envelope import (
-    is_url_request,
-    parse_envelope,
-    parse_instance_state,
-    parse_url_request,
-)
-from eip_contract.report import ReportRejected
-
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.arbitration.ratelimit import ReportLimiter
-from eip_arbiter.aws import codec
+from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.notifier import AwsNotifier
-from eip_arbiter.config import read_settings
-from eip_arbiter.ports import LambdaContext, Telemetry
+from eip_arbiter.aws.telemetry import PowertoolsTelemetry
+from eip_arbiter.config import Settings, read_settings
+from eip_arbiter.ports import Telemetry
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
@@ -31,8 +28,45 @@ if TYPE_CHECKING:
     from eip_arbiter.aws.routes import Ec2ClientFactory
 
 
+class App:
+    """The settings, log and AWS clients of one Lambda execution environment.
+
+    Args:
+        environment: The function's environment variables.
+        create_client: `boto3.client`.
+
+    Raises:
+        SettingsError: The environment is invalid. The message lists every problem.
+    """
+
+    def __init__(self, environment: Mapping[str, str], create_client: Callable[..., Any]) -> None:
+        self.settings = read_settings(environment)
+        # This comes before the first client, because it stops botocore from logging where it found
+        # its credentials.
+        self.telemetry = PowertoolsTelemetry(self.settings.stack_name)
+        self.dynamodb: DynamoDBClient = create_client("dynamodb", config=DYNAMODB_CONFIG)
+        self._create_client = create_client
+
+    @cached_property
+    def ec2(self) -> EC2Client:
+        """The EC2 client for moves. The dashboard function never creates it."""
+        client: EC2Client = self._create_client("ec2", config=EC2_CONFIG)
+        return client
+
+    def create_arbiter(self) -> Arbiter:
+        """Create the arbiter and every client that a move needs."""
+        events = self._create_client("events", config=EVENTS_CONFIG)
+        return build_arbiter(
+            self.settings,
+            dynamodb=self.dynamodb,
+            ec2=self.ec2,
+            telemetry=self.telemetry,
+            events=events,
+        )
+
+
 def build_arbiter(
-    environment: Mapping[str, str],
+    settings: Settings,
     *,
     dynamodb: DynamoDBClient,
     ec2: EC2Client,
@@ -40,19 +74,12 @@ def build_arbiter(
     events: EventBridgeClient,
     for_routes: Ec2ClientFactory | None = None,
 ) -> Arbiter:
-    """The arbiter that a function's environment describes.
-
-    `for_routes` as in `ec2_of`.
-
-    Raises:
-        SettingsError: with every problem of the environment in one message.
-    """
-    settings = read_settings(environment)
-    of_stack = build_ec2(settings, ec2, for_routes)
+    """Build an arbiter that uses these clients. See `build_ec2` for `for_routes`."""
+    ec2_adapter = build_ec2(settings, ec2, for_routes)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
-        floating_ips=of_stack,
-        inventory=of_stack,
+        floating_ips=ec2_adapter,
+        inventory=ec2_adapter,
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,
@@ -61,71 +88,5 @@ def build_arbiter(
 
 
 def now_ms() -> int:
-    """The arbiter's clock: milliseconds since the epoch."""
+    """Return the arbiter's time, in milliseconds since the epoch."""
     return time.time_ns() // 1_000_000
-
-
-# The handler for node reports and EC2 instance state changes.
-
-URL_SOURCE = "the function's URL"
-
-
-class ArbitrationHandler:
-    """Handles the events of one Lambda execution environment, which has its own rate limiter."""
-
-    def __init__(self, arbiter: Arbiter) -> None:
-        self._arbiter = arbiter
-        self._limiter = ReportLimiter(clock=arbiter.clock, tell=arbiter.telemetry.rejected)
-
-    def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
-        """Handle one EventBridge event or one request to the function URL.
-
-        A rejected event ends the invocation normally, because a retry would be rejected too.
-
-        Returns:
-            The HTTP response for a request to the function URL, and None for an event.
-
-        Raises:
-            StoreUnansweredError: DynamoDB failed. A report is not retried, because the node's next
-                report replaces it. EC2 sends a state change only once, so those events go to the
-                function `ArbitrationUrgent`, which Lambda retries twice.
-            MoveFailedError: EC2 did not describe an instance that reports for the first time.
-        """
-        arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())
-        if is_url_request(event):
-            account = context.invoked_function_arn.split(":")[4]
-            return self._respond(arbiter, event, account)
-        source = event.get("source") if isinstance(event, dict) else None
-        try:
-            if source == "aws.ec2":
-                arbiter.on_instance_state(*parse_instance_state(event))
-            else:
-                envelope = parse_envelope(event)
-                if not self._limiter.should_drop(envelope.report):
-                    arbiter.on_report(envelope.report, envelope.sent_at_ms)
-        except ReportRejected as rejection:
-            self._log_rejection(rejection, ascii(source)[:120])
-        return None
-
-    def _respond(self, arbiter: Arbiter, request: dict[str, Any], account: str) -> dict[str, Any]:
-        """Apply a report sent to the function URL, and return the cluster's state or an error."""
-        try:
-            envelope = parse_url_request(request, account)
-            if self._limiter.should_drop(envelope.report):
-                rate_limited = ReportRejected("rate_limited", "the node reports too often")
-                return codec.build_error_response(rate_limited)
-            return codec.build_state_response(
-                arbiter.on_report(envelope.report, envelope.sent_at_ms)
-            )
-        except ReportRejected as rejection:
-            self._log_rejection(rejection, URL_SOURCE)
-            if rejection.reason == "duplicate":
-                # The same report already arrived via EventBridge. The node still needs the result.
-                state = arbiter.store.read(envelope.report.cluster_id)
-                if state is not None:
-                    return codec.build_state_response(state)
-            return codec.build_error_response(rejection)
-
-    def _log_rejection(self, rejection: ReportRejected, source: str) -> None:
-        if self._limiter.should_log_rejection(source):
-            self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)

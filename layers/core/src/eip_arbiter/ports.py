@@ -351,10 +351,8 @@ class FloatingIps(Protocol):
         """Where EC2 says that the address is, asked after so long."""
 
 
-# What each Lambda function does with one event.
-#
-# The modules in `functions/` create the AWS clients and pass them to these handlers. The tests and
-# the simulation call the same handlers with fakes, so they cannot wire the product differently.
+# The modules in `functions/` pass AWS clients to the handlers. The tests and the
+# simulation call the same handlers with fakes, so they cannot wire the product differently.
 
 
 class LambdaContext(Protocol):

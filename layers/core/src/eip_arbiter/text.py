@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
+from typing import Any
 
 _UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
 _HARMLESS = str.maketrans(dict(zip('<>"“”`\\', "()''''/", strict=True)))
@@ -63,3 +64,17 @@ def format_deadline(at_ms: int, now_ms: int) -> str:
     """An instant that is ahead; the date is there only if it is on another day."""
     same_day = format_time(at_ms, "%Y-%m-%d") == format_time(now_ms, "%Y-%m-%d")
     return format_time(at_ms, "%H:%M UTC" if same_day else "%Y-%m-%d %H:%M UTC")
+
+
+def format_timestamp(at_ms: int) -> str:
+    """A time of the arbiter's clock as people write it, in UTC."""
+    at = datetime.fromtimestamp(at_ms / 1000, UTC)
+    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
+    """A request as a command; `options` name the stack. No word of it needs quotes."""
+    words = ["eip-arbiter", request["verb"], cluster, request.get("node", "")]
+    for name, option in (("target", "--to"), ("resource", "--resource")):
+        words += [option, request[name]] if name in request else []
+    return " ".join(filter(None, [*words, "--force" if request.get("force") else "", options]))

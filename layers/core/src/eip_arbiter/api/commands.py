@@ -26,11 +26,10 @@ from eip_arbiter.api.requests import (
 )
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.arbitration.history import format_timestamp
 from eip_arbiter.decision import liveness, membership
 from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts
 from eip_arbiter.ports import PauseSaid, StoreError
-from eip_arbiter.text import join_names
+from eip_arbiter.text import format_timestamp, join_names
 
 Verb = Callable[[Mapping[str, Any]], dict[str, Any]]
 

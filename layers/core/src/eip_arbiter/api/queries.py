@@ -16,7 +16,6 @@ from eip_arbiter.api.requests import Payload, RefusedError, find_node, load_clus
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import plan_sync
-from eip_arbiter.arbitration.history import format_timestamp
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
@@ -46,7 +45,7 @@ from eip_arbiter.health.problems import (
 from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
-from eip_arbiter.text import format_time
+from eip_arbiter.text import format_time, format_timestamp
 
 USUAL_CLUSTERS, MOST_CLUSTERS = 100, 10_000
 LONGEST_SILENCE_DAYS = 90

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import UTC, datetime
 
 from eip_arbiter.decision.models import (
     NO_FACTS,
@@ -20,12 +19,6 @@ _IN_WORDS = {DEADLINE_TOO_NEAR: "the function had no time left"}
 """For codes that are not EC2's."""
 ALL_RESOURCES = "*"
 """The resource of a line of history that is about the whole cluster; no resource has this name."""
-
-
-def format_timestamp(at_ms: int) -> str:
-    """A time of the arbiter's clock as people write it, in UTC."""
-    at = datetime.fromtimestamp(at_ms / 1000, UTC)
-    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def build_log_fields(snapshot: ClusterState, address: Address) -> dict[str, str | int]:

@@ -6,14 +6,13 @@ two-node item has to stay below 1 KB, one write unit; defaults are left out.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, fields, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from eip_contract import state as key
 from eip_contract.reply import Reply
-from eip_contract.report import ReasonCode, ReportRejected, RequestProgress, ResourceState
+from eip_contract.report import ReasonCode, RequestProgress, ResourceState
 from eip_contract.state import to_attribute
 from eip_contract.vote import Ballot, Vote
 
@@ -310,20 +309,7 @@ def _from_chance(state: ResourceState) -> list[Any]:
 # The state has the shape of the table's own answer, so that a node has one reader for both.
 
 
-def build_state_response(snapshot: ClusterState) -> dict[str, Any]:
-    """The state after a report, as Lambda wants an answer of HTTP."""
-    item = {name: to_attribute(value) for name, value in encode_state_for_nodes(snapshot).items()}
-    return _answer(200, {"Item": item})
-
-
-def build_error_response(refusal: ReportRejected) -> dict[str, Any]:
-    """Why a report changed nothing, as AWS's own services say it."""
-    return _answer(400, {"__type": refusal.reason, "message": str(refusal)})
-
-
-def _answer(status: int, body: dict[str, Any]) -> dict[str, Any]:
-    return {
-        "statusCode": status,
-        "headers": {"content-type": "application/json"},
-        "body": json.dumps(body, separators=(",", ":")),
-    }
+def encode_state_response(state: ClusterState) -> dict[str, Any]:
+    """Return the body of the function URL's response, in the shape of a `GetItem` response."""
+    item = {name: to_attribute(value) for name, value in encode_state_for_nodes(state).items()}
+    return {"Item": item}

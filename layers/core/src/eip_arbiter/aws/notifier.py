@@ -22,9 +22,8 @@ from eip_arbiter.arbitration.notifications import (
 )
 from eip_arbiter.aws.clients import EVENTS_CONFIG
 from eip_arbiter.config import Settings
-from eip_arbiter.health.models import build_command
 from eip_arbiter.ports import Telemetry
-from eip_arbiter.text import defang_links
+from eip_arbiter.text import build_command, defang_links
 
 if TYPE_CHECKING:
     from mypy_boto3_events import EventBridgeClient

@@ -93,14 +93,6 @@ class Problem:
         }
 
 
-def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
-    """A request as a command; `options` name the stack. No word of it needs quotes."""
-    words = ["eip-arbiter", request["verb"], cluster, request.get("node", "")]
-    for name, option in (("target", "--to"), ("resource", "--resource")):
-        words += [option, request[name]] if name in request else []
-    return " ".join(filter(None, [*words, "--force" if request.get("force") else "", options]))
-
-
 # What was seen at the last looks: the watch's each minute, and those from outside.
 #
 # For those who only look: no rule decides by any of it.

@@ -35,7 +35,6 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     ProbeResult,
     Problem,
-    build_command,
 )
 from eip_arbiter.health.readiness import (
     get_reported_resource,
@@ -43,7 +42,7 @@ from eip_arbiter.health.readiness import (
     partitioned_reason,
     unreachable_reason,
 )
-from eip_arbiter.text import format_age, format_deadline, join_names, sanitize
+from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 SOON_MS = 20_000
 """Longer than a failover takes."""

@@ -281,6 +281,15 @@ class Reconciler:
     gauges: Callable[[Mapping[str, float]], None]
     cli_options: str = ""
 
+    def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
+        """Check every cluster once, and return the counts of `run`.
+
+        An AWS error is raised. The next run checks again, and `ReconcilerAlarm` fires after three
+        failed runs.
+        """
+        arbiter = self.arbiter.for_invocation(context.get_remaining_time_in_millis())
+        return replace(self, arbiter=arbiter).run()
+
     def run(self) -> dict[str, int]:
         """Returns how many clusters it looked at, and how many addresses would not fail over.
 
@@ -444,22 +453,3 @@ def _is_moving(snapshot: ClusterState, policy: Policy, now_ms: int) -> bool:
         and not RuleContext(snapshot, address, policy, now_ms).move_blocked_by
         for address in snapshot.addresses.values()
     )
-
-
-# The handler for the per-minute check.
-
-
-@dataclass(frozen=True)
-class ReconcilerHandler:
-    """Handles the events of the one-minute schedule."""
-
-    watch: Reconciler
-
-    def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
-        """Check every cluster once, and return the counts of `Watch.run`.
-
-        An AWS error is raised. The next run checks again, and `ReconcilerAlarm` fires after three
-        failed runs.
-        """
-        arbiter = self.watch.arbiter.for_invocation(context.get_remaining_time_in_millis())
-        return replace(self.watch, arbiter=arbiter).run()
