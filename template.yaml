@@ -41,10 +41,10 @@ Parameters:
     MaxLength: 120 # an alarm's text has 1,024 characters
     Description: URL of your copy of docs/runbook.md. Alerts link to its sections. If empty, they name the section
 
-  OverlayAddresses:
+  EnableOverlayIps:
     Type: String
-    Default: "no"
-    AllowedValues: ["no", "yes"]
+    Default: "false"
+    AllowedValues: ["true", "false"]
     Description: Whether the functions move overlay IPs as well - routes in tagged route tables
   RouteTablesRole:
     Type: String
@@ -52,11 +52,11 @@ Parameters:
     AllowedPattern: "(arn:aws[a-z-]*:iam::[0-9]{12}:role/[!-~]+)?"
     Description: ARN of a role in the account that owns the route tables of a shared VPC. The functions change routes by this role
 
-  SecondWay:
+  EnableFunctionUrl:
     Type: String
-    Default: function-url
-    AllowedValues: [function-url, none]
-    Description: Second path for urgent reports besides EventBridge. Use none if the region or your organization has no Lambda function URLs
+    Default: "true"
+    AllowedValues: ["true", "false"]
+    Description: Whether nodes can send urgent reports to a Lambda function URL in addition to EventBridge. Set to false if the region or your organization does not allow function URLs
   ReservedConcurrency:
     Type: String
     Default: none
@@ -72,10 +72,10 @@ Parameters:
 Conditions:
   HasEmail: !Not [!Equals [!Ref NotifyEmail, ""]]
   HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
-  HasFunctionUrl: !Equals [!Ref SecondWay, function-url]
-  HasRoutes: !Equals [!Ref OverlayAddresses, "yes"]
+  HasFunctionUrl: !Equals [!Ref EnableFunctionUrl, "true"]
+  HasOverlayIps: !Equals [!Ref EnableOverlayIps, "true"]
   HasRoutesRole: !Not [!Equals [!Ref RouteTablesRole, ""]]
-  HasReserved: !Not [!Equals [!Ref ReservedConcurrency, none]]
+  HasReservedConcurrency: !Not [!Equals [!Ref ReservedConcurrency, none]]
 
 Globals:
   Function:
@@ -98,7 +98,7 @@ Globals:
         TOPIC_ARN: !Ref AlertTopic
         RUNBOOK_URL: !Ref RunbookUrl
         DRIFT_SECONDS: !Ref DriftSeconds
-        ROUTES: !Ref OverlayAddresses
+        ROUTES: !Ref EnableOverlayIps
         ROUTES_ROLE: !Ref RouteTablesRole
 
 Resources:
@@ -110,7 +110,7 @@ Resources:
       Policy:
         Version: "2012-10-17"
         Statement:
-          - Sid: OnlyInstancesAndFunctions
+          - Sid: DenyOtherPrincipals
             Effect: Deny
             Principal: "*"
             Action: events:PutEvents
@@ -120,7 +120,7 @@ Resources:
               "Null": {"ec2:SourceInstanceARN": "true"}
               ArnNotEquals:
                 aws:PrincipalArn: [!GetAtt ArbitrationRole.Arn, !GetAtt ReconcilerRole.Arn, !GetAtt ApiRole.Arn]
-          - Sid: InstancesOnlyForThemselves
+          - Sid: DenyForgedEventSource
             Effect: Deny
             Principal: "*"
             Action: events:PutEvents
@@ -143,14 +143,14 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          - Sid: Alarms
+          - Sid: AllowCloudWatchAlarms
             Effect: Allow
             Principal: {Service: cloudwatch.amazonaws.com}
             Action: sns:Publish
             Resource: !Ref AlertTopic
             Condition: {StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}}
 
-  NotifyByEmail:
+  EmailSubscription:
     Type: AWS::SNS::Subscription
     Condition: HasEmail
     Properties:
@@ -217,7 +217,7 @@ Resources:
       Description: Node reports in, at most one move of each address out
       Role: !GetAtt ArbitrationRole.Arn
       LoggingConfig: {LogGroup: !Ref ArbitrationLogs}
-      ReservedConcurrentExecutions: !If [HasReserved, !Ref ReservedConcurrency, !Ref AWS::NoValue]
+      ReservedConcurrentExecutions: !If [HasReservedConcurrency, !Ref ReservedConcurrency, !Ref AWS::NoValue]
       EventInvokeConfig:
         # An old report is worth nothing: the next one says everything again. Lambda's first retry
         # would come after a minute.
@@ -370,7 +370,7 @@ Resources:
   ArbitrationRole:
     Type: AWS::IAM::Role
     Properties:
-      AssumeRolePolicyDocument: &LambdaAssumes
+      AssumeRolePolicyDocument: &LambdaTrustPolicy
         Version: "2012-10-17"
         Statement:
           - Effect: Allow
@@ -399,8 +399,8 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem]
                 Resource: !GetAtt Table.Arn
-        - &AnnouncePolicy
-          PolicyName: announcements
+        - &NotificationsPolicy
+          PolicyName: notifications
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
@@ -413,7 +413,7 @@ Resources:
                     events:detail-type: Address Moved
                   # ForAllValues is true of an absent key.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
-              - &MailStatement
+              - &PublishAlertStatement
                 Effect: Allow
                 Action: sns:Publish
                 Resource: !Ref AlertTopic
@@ -437,13 +437,13 @@ Resources:
                   "Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"}
                   StringEqualsIfExists: {"aws:ResourceTag/eip-arbiter:stack": !Ref AWS::StackName}
               - &RoutesReadStatement !If
-                - HasRoutes
+                - HasOverlayIps
                 - Effect: Allow
                   Action: [ec2:DescribeRouteTables, ec2:GetManagedPrefixListEntries]
                   Resource: "*"
                 - !Ref AWS::NoValue
               - &RouteStatement !If
-                - HasRoutes
+                - HasOverlayIps
                 - Effect: Allow
                   Action: [ec2:ReplaceRoute, ec2:CreateRoute]
                   Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/*
@@ -460,7 +460,7 @@ Resources:
   ReconcilerRole:
     Type: AWS::IAM::Role
     Properties:
-      AssumeRolePolicyDocument: *LambdaAssumes
+      AssumeRolePolicyDocument: *LambdaTrustPolicy
       Policies:
         - PolicyName: logs
           PolicyDocument:
@@ -478,7 +478,7 @@ Resources:
               - Effect: Allow
                 Action: dynamodb:BatchGetItem
                 Resource: !GetAtt Table.Arn
-        - PolicyName: announcements
+        - PolicyName: notifications
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
@@ -490,14 +490,14 @@ Resources:
                     events:source: eip-arbiter
                     events:detail-type: [Address Moved, Problem Opened, Problem Resolved, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
-              - *MailStatement
+              - *PublishAlertStatement
         # The arbitration function's own: it compares the same tags, and a dry run answers for its moves.
         - *AddressesPolicy
 
   ApiRole:
     Type: AWS::IAM::Role
     Properties:
-      AssumeRolePolicyDocument: *LambdaAssumes
+      AssumeRolePolicyDocument: *LambdaTrustPolicy
       Policies:
         - PolicyName: logs
           PolicyDocument:
@@ -515,7 +515,7 @@ Resources:
               - Effect: Allow
                 Action: dynamodb:Query
                 Resource: !GetAtt Table.Arn
-        - *AnnouncePolicy
+        - *NotificationsPolicy
         - PolicyName: addresses
           PolicyDocument:
             Version: "2012-10-17"
@@ -532,7 +532,7 @@ Resources:
   DashboardRole:
     Type: AWS::IAM::Role
     Properties:
-      AssumeRolePolicyDocument: *LambdaAssumes
+      AssumeRolePolicyDocument: *LambdaTrustPolicy
       Policies:
         - PolicyName: logs
           PolicyDocument:
@@ -541,7 +541,7 @@ Resources:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
                 Resource: !GetAtt DashboardLogs.Arn
-        - PolicyName: look
+        - PolicyName: read-only
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
@@ -560,24 +560,24 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          - Sid: SeeAndOrder
+          - Sid: InvokeDashboardAndApi
             Effect: Allow
             Action: lambda:InvokeFunction
             Resource: [!GetAtt Dashboard.Arn, !GetAtt Api.Arn]
-          - Sid: FindTheFunction
+          - Sid: DescribeStack
             Effect: Allow
             Action: cloudformation:DescribeStacks
             Resource: !Ref AWS::StackId
-          - Sid: OpenTheDashboard
+          - Sid: ViewDashboard
             Effect: Allow
             Action: cloudwatch:GetDashboard
             Resource: !Sub arn:${AWS::Partition}:cloudwatch::${AWS::AccountId}:dashboard/${CloudWatchDashboard}
-          - Sid: ReadTheDecisions
+          - Sid: QueryLogs
             Effect: Allow
             Action: logs:StartQuery
             Resource: [!GetAtt ArbitrationLogs.Arn, !GetAtt ApiLogs.Arn, !GetAtt ReconcilerLogs.Arn]
           # These know no resource.
-          - Sid: ReadTheGraphs
+          - Sid: ReadMetricsAndQueryResults
             Effect: Allow
             Action: [cloudwatch:GetMetricData, cloudwatch:ListMetrics, logs:GetQueryResults, logs:StopQuery]
             Resource: "*"
@@ -589,7 +589,7 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          - Sid: SpeakForYourselfOnly
+          - Sid: PutOwnReports
             Effect: Allow
             Action: events:PutEvents
             Resource: !GetAtt Bus.Arn
@@ -599,13 +599,13 @@ Resources:
                 events:detail-type: "Node Report"
               # ForAllValues is true of an absent key.
               "Null": {"events:source": "false", "events:detail-type": "false"}
-          - Sid: ReadTheState
+          - Sid: ReadState
             Effect: Allow
             Action: dynamodb:GetItem
             Resource: !GetAtt Table.Arn
           # Lambda tells the function who signed. A session of this role that is no instance's could bear
           # an instance's name, so the keys must be an instance's own.
-          - Sid: SpeakUrgently
+          - Sid: InvokeFunctionUrl
             Effect: Allow
             Action: lambda:InvokeFunctionUrl
             Resource: !GetAtt ArbitrationUrgent.Arn
@@ -614,7 +614,7 @@ Resources:
               "Null": {"ec2:SourceInstanceARN": "false"}
           # Since October 2025 a URL asks for both. By the API the payload would be the node's own, and
           # with it whatever identity it likes.
-          - Sid: ButOnlyByTheUrl
+          - Sid: InvokeOnlyViaFunctionUrl
             Effect: Allow
             Action: lambda:InvokeFunction
             Resource: !GetAtt ArbitrationUrgent.Arn

@@ -168,5 +168,5 @@ def classic_parameters(
         "FirstZone": zones[0],
         "SecondZone": zones[1],
         "SystemsManager": "yes",
-        "OverlayAddress": OVERLAY_ADDRESS,
+        "OverlayIp": OVERLAY_ADDRESS,
     }

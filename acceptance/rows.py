@@ -66,7 +66,7 @@ QUESTIONS: Mapping[str, Question] = {
         "Reports can be throttled. Ask for more concurrent executions in Service Quotas."),
     "control_stack": Question(
         "Does the arbiter's stack deploy?", "yes, with a function URL",
-        "Without a function URL, deploy with SecondWay=none: failovers then need EventBridge. For "
+        "Without a function URL, deploy with EnableFunctionUrl=false: failovers then need EventBridge. For "
         "any other reason, correct what CloudFormation names, then run with --resume."),
     "nodes_stack": Question(
         "Does the classic stack deploy?", "yes",
@@ -111,7 +111,7 @@ QUESTIONS: Mapping[str, Question] = {
         "ordered failovers of an overlay address."),
     "dry_run_route": Question(
         "What does a dry run of ReplaceRoute do?", "it answers DryRunOperation and changes nothing",
-        "The per-minute check misjudges or changes routes. Deploy with OverlayAddresses=no."),
+        "The per-minute check misjudges or changes routes. Deploy with EnableOverlayIps=false."),
     "forged_report": Question("Can an administrator send a node's report?", _DENIED, _FORGED),
     "forged_notice": Question("Can an administrator send a notice?", _DENIED, _FORGED),
     "alarm": Question(
@@ -126,7 +126,7 @@ QUESTIONS: Mapping[str, Question] = {
         "One node can speak for another. Remove other events:PutEvents grants from its role."),
     "function_url": Question(
         "Does the function URL take a node's report?", "yes",
-        "Failovers need EventBridge and are a little slower. Deploy with SecondWay=none."),
+        "Failovers need EventBridge and are a little slower. Deploy with EnableFunctionUrl=false."),
     "order": Question(
         "You order a failover", "the service and all routes move, and no node stays banned",
         _FAILOVER),
@@ -163,7 +163,7 @@ QUESTIONS: Mapping[str, Question] = {
     "logs": Question("Does a search by level and rule find a decision?", "yes", _EMPTY),
     "event_latency": Question(
         "How long does EventBridge take to invoke the arbiter?", "a median of less than 1 s",
-        "Failovers without the function URL are that much slower. Keep SecondWay=function-url."),
+        "Failovers without the function URL are that much slower. Keep EnableFunctionUrl=true."),
     "associate_node": Question(
         "How long does AssociateAddress take towards a node?", "a median of less than 5 s", _SLOW),
     "reach": Question(

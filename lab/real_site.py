@@ -85,7 +85,7 @@ def real_cluster(
         size, token_ms=token_ms, quorum=quorum, defaults=CLASSIC_DEFAULTS, at_boot=boot
     )
     work = enclosure.STATE / "aws"
-    parameters = {"OverlayAddresses": "yes"} if overlays else {}
+    parameters = {"EnableOverlayIps": "true"} if overlays else {}
     template = ROOT / "template.yaml"
     with EmbeddedAws(template, work_dir=work, bind=AWS_ADDRESS, parameters=parameters) as aws:
         nodes = list(cluster.nodes)

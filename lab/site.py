@@ -158,7 +158,7 @@ def simulated_site(
     `overlay`: the resource has an overlay address in place of an Elastic IP.
     """
     nodes, work = ["n1", "n2"], folder / "aws"
-    parameters = {"OverlayAddresses": "yes"} if overlay else {}
+    parameters = {"EnableOverlayIps": "true"} if overlay else {}
     template = ROOT / "template.yaml"
     with EmbeddedAws(template, work_dir=work, port=aws_port, parameters=parameters) as aws:
         world = World(

@@ -107,7 +107,7 @@ def for_the_repository(template: Template, names: dict[str, str], version: str) 
     decided["Conditions"] = {
         name: rule for name, rule in template["Conditions"].items() if name not in given_up
     }
-    del decided["Parameters"]["SecondWay"]
+    del decided["Parameters"]["EnableFunctionUrl"]
     return {**_with_code(decided, lambda name: names[name]), "Metadata": {_METADATA: about}}
 
 

@@ -18,7 +18,7 @@ from acceptance.rows import Row, failed
 from acceptance.run import Run
 from acceptance.waiting import AcceptanceError, NeedsError, TooLateError, reason
 
-CONTROL = {"OverlayAddresses": "yes"}
+CONTROL = {"EnableOverlayIps": "true"}
 """The parameters of the product's stack."""
 _OF_THE_URL = re.compile(r"ArbitrationUrl|Lambda::Url|FunctionUrl")
 _URL_CHECK = "Function URL"
@@ -38,8 +38,8 @@ def control_stack(run: Run) -> list[Row]:
             if not _OF_THE_URL.search(str(error)):
                 raise
             run.stacks.delete(names.control)
-            run.stacks.make(names.control, template, {**CONTROL, "SecondWay": "none"})
-            row = Row("control_stack", f"only with SecondWay=none: {error}", "otherwise")
+            run.stacks.make(names.control, template, {**CONTROL, "EnableFunctionUrl": "false"})
+            row = Row("control_stack", f"only with EnableFunctionUrl=false: {error}", "otherwise")
     queue_url(run)  # before anything is announced
     return [row]
 

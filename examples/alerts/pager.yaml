@@ -109,7 +109,7 @@ Resources:
             InputTemplate: !Sub >-
               {"routing_key": "${RoutingKey}", "event_action": "resolve", "dedup_key": "${AWS::Region}/${BusName}/<key>"}
 
-  Beats:
+  HeartbeatRule:
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName

@@ -76,14 +76,14 @@ Parameters:
     Description: >-
       Whether AWS Systems Manager may run commands on the nodes. Its agent is installed at the first
       boot, so that a change of this parameter asks for new nodes
-  OverlayAddress:
+  OverlayIp:
     Type: String
     Default: ""
     # Not in the VPC's own range.
     AllowedPattern: "|(?!10\\.0\\.)([0-9]{1,3}\\.){3}[0-9]{1,3}"
     Description: >-
       An overlay address for clients in the VPC, such as 10.99.0.10, with two subnets for them; empty for
-      none. The arbiter's stack needs OverlayAddresses=yes. A change of this parameter asks for new nodes
+      none. The arbiter's stack needs EnableOverlayIps=true. A change of this parameter asks for new nodes
 
 Rules:
   BothZonesOrNone:
@@ -96,7 +96,7 @@ Rules:
 Conditions:
   FindsZones: !Equals [!Ref FirstZone, ""]
   HasKey: !Not [!Equals [!Ref KeyName, ""]]
-  HasOverlay: !Not [!Equals [!Ref OverlayAddress, ""]]
+  HasOverlay: !Not [!Equals [!Ref OverlayIp, ""]]
   HasEndpoints: !Equals [!Ref PrivateEndpoints, "yes"]
   HasSystemsManager: !Equals [!Ref SystemsManager, "yes"]
 
@@ -218,7 +218,7 @@ Resources:
         - !If [HasOverlay, {Key: "eip-arbiter:routes", Value: "yes"}, !Ref AWS::NoValue]
         - !If
           - HasOverlay
-          - {Key: !Sub "eip-arbiter:route:${OverlayAddress}/32", Value: !Sub "${ClusterId} resource=vip"}
+          - {Key: !Sub "eip-arbiter:route:${OverlayIp}/32", Value: !Sub "${ClusterId} resource=vip"}
           - !Ref AWS::NoValue
 
   DefaultRoute:
@@ -291,7 +291,7 @@ Resources:
       Tags:
         - {Key: Name, Value: !Sub "${AWS::StackName}-clients"}
         - {Key: "eip-arbiter:routes", Value: "yes"}
-        - {Key: !Sub "eip-arbiter:route:${OverlayAddress}/32", Value: !Sub "${ClusterId} resource=vip"}
+        - {Key: !Sub "eip-arbiter:route:${OverlayIp}/32", Value: !Sub "${ClusterId} resource=vip"}
 
   FirstClientSubnetRoutes:
     Type: AWS::EC2::SubnetRouteTableAssociation
@@ -317,7 +317,7 @@ Resources:
       Tags:
         - {Key: Name, Value: !Sub "${AWS::StackName}-clients"}
         - {Key: "eip-arbiter:routes", Value: "yes"}
-        - {Key: !Sub "eip-arbiter:route:${OverlayAddress}/32", Value: !Sub "${ClusterId} resource=vip"}
+        - {Key: !Sub "eip-arbiter:route:${OverlayIp}/32", Value: !Sub "${ClusterId} resource=vip"}
 
   SecondClientSubnetRoutes:
     Type: AWS::EC2::SubnetRouteTableAssociation
@@ -476,7 +476,7 @@ Resources:
                   - HasOverlay
                   - !Sub |2-
 
-                    overlay_address='${OverlayAddress}'
+                    overlay_address='${OverlayIp}'
                   - ""
                 # Before the bootstrap, so that a node whose bootstrap fails can be looked at. It
                 # connects by IPv6 (3.3.3270.0 and later), which a move of the address does not cut.

@@ -15,7 +15,7 @@ Parameters:
     Description: How long EC2 refuses, from PT1M to PT720M
 
 Resources:
-  Refused:
+  ExperimentTemplate:
     Type: AWS::FIS::ExperimentTemplate
     Properties:
       Description: EC2 refuses the EIP Arbiter each AssociateAddress
@@ -59,4 +59,4 @@ Resources:
 Outputs:
   Experiment:
     Description: For aws fis start-experiment --experiment-template-id
-    Value: !Ref Refused
+    Value: !Ref ExperimentTemplate

@@ -77,7 +77,7 @@ Resources:
                 Resource: !GetAtt ProbeLogs.Arn
         - !If
           - HasTable
-          - PolicyName: words
+          - PolicyName: probe-results
             PolicyDocument:
               Version: "2012-10-17"
               Statement:

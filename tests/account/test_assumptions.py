@@ -64,7 +64,7 @@ def dry_runs_act(account: EmbeddedAccount) -> None:
 def no_urls(account: EmbeddedAccount) -> None:
     account.fails = lambda stack, given: (
         "ArbitrationUrl: not in this region"
-        if stack == account.names.control and given.get("SecondWay") != "none"
+        if stack == account.names.control and given.get("EnableFunctionUrl") != "false"
         else ""
     )
 
@@ -99,7 +99,7 @@ CASES: dict[str, tuple[Turn, str]] = {
         guess("launch_template_tags_interfaces"), "No row asks for anything"),
     "A dry run is quick": (guess("dry_runs_are_slow"), "No row asks for anything"),
     "A dry run checks only permissions": (guess("dry_runs_look_up"), "No row asks for anything"),
-    "A dry run changes no route": (dry_runs_act, "OverlayAddresses=no"),
+    "A dry run changes no route": (dry_runs_act, "EnableOverlayIps=false"),
     "An unknown instance is an error": (guess("unknown_instances_are_left_out"), "do nothing"),
     "A terminated instance loses its address": (
         guess("terminated_instances_keep_addresses"), "The next failover takes"),
@@ -115,10 +115,10 @@ CASES: dict[str, tuple[Turn, str]] = {
         no_way_back, "PrivateEndpoints=yes"),
     "IAM knows the instance of a node's credentials": (
         guess("credentials_name_their_instance"), "without the condition on ec2:SourceInstanceARN"),
-    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), "SecondWay=none"),
-    "The function URL names the instance": (guess("url_names_the_instance"), "SecondWay=none"),
+    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), "EnableFunctionUrl=false"),
+    "The function URL names the instance": (guess("url_names_the_instance"), "EnableFunctionUrl=false"),
     "The classic stack finds its zones": (no_zones, "FirstZone=eu-central-1a"),
-    "The region has function URLs": (no_urls, "SecondWay=none"),
+    "The region has function URLs": (no_urls, "EnableFunctionUrl=false"),
     "The account lets the functions move addresses": (denied_moves, "service control policy"),
     "The first boots finish": (broken_boot, "Could not get lock"),
     "The classic stack deploys": (no_capacity, "FirstNode: no capacity"),

@@ -19,11 +19,11 @@ TABLES = ("Routes", "FirstClientRoutes", "SecondClientRoutes")
 @pytest.fixture(scope="module")
 def classic(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Classic]:
     folder = tmp_path_factory.mktemp("classic")
-    routes = {"OverlayAddresses": "yes"}
+    routes = {"EnableOverlayIps": "true"}
     with EmbeddedAws(
         ROOT / "template.yaml", work_dir=folder, minute_seconds=0, parameters=routes
     ) as aws:
-        yield deployed(aws, folder, OverlayAddress=VIP)
+        yield deployed(aws, folder, OverlayIp=VIP)
 
 
 def leads_to(classic: Classic) -> list[str]:
@@ -73,7 +73,5 @@ def test_the_nodes_know_the_address(classic: Classic) -> None:
 
 
 def test_an_address_in_the_vpc_is_refused(classic: Classic) -> None:
-    with pytest.raises(TemplateError, match="OverlayAddress"):
-        deploy_beside(
-            classic.aws.site, TEMPLATE, "wrong", {**PARAMETERS, "OverlayAddress": "10.0.5.5"}
-        )
+    with pytest.raises(TemplateError, match="OverlayIp"):
+        deploy_beside(classic.aws.site, TEMPLATE, "wrong", {**PARAMETERS, "OverlayIp": "10.0.5.5"})

@@ -48,7 +48,7 @@ def test_the_defaults_leave_out_a_zone_without_the_type(
     aws: EmbeddedAws, lacking: str, taken: list[str]
 ) -> None:
     with not_offered(TYPE, lacking):
-        stack = deploy(aws, f"without-{lacking}", OverlayAddress="10.99.0.10")
+        stack = deploy(aws, f"without-{lacking}", OverlayIp="10.99.0.10")
     assert zones(stack) == zones(stack, "Client") == taken
 
 

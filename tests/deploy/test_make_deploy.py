@@ -69,8 +69,8 @@ def test_what_is_missing_is_named(aws: Emulator) -> None:
     assert no_keys[:2] == (1, "There are no AWS credentials. Type: aws configure")
     no_region = make(aws, "deploy", without="AWS_DEFAULT_REGION")
     assert no_region[:2] == (1, "No region is set. Type: make deploy ARGS=' --guided'")
-    mistyped = make(aws, "deploy", "--parameter-overrides", "Secondway=none")
-    assert mistyped[:2] == (1, "There is no parameter Secondway. See docs/reference.md.")
+    mistyped = make(aws, "deploy", "--parameter-overrides", "EnableFunctionURL=false")
+    assert mistyped[:2] == (1, "There is no parameter EnableFunctionURL. See docs/reference.md.")
 
 
 def test_a_failed_first_deployment_is_removed_with_its_table(aws: Emulator) -> None:

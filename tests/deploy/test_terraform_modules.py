@@ -53,7 +53,7 @@ module "web" {
     n2 = { instance_id = "i-2", options = { interface = terraform_data.stack.id } } # not known yet
   }
   addresses = { eip = { allocation_id = "eipalloc-1" } }
-  overlay_addresses = {
+  overlay_ips = {
     vip = {
       destination  = "10.99.0.10/32"
       route_tables = { a = "rtb-1", b = "rtb-2" }
@@ -97,7 +97,7 @@ def test_the_outputs_that_are_read_are_the_templates() -> None:
 def test_join_terraform_and_the_reference_have_the_tags_that_the_arbiter_reads() -> None:
     assert options("nodes") == OF_AN_INSTANCE
     assert options("addresses") == OF_AN_ADDRESS
-    assert options("overlay_addresses") == OF_A_ROUTE
+    assert options("overlay_ips") == OF_A_ROUTE
     read = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
     read.add(routes.ROUTE_TAG_PREFIX)
     key = "(eip-arbiter:[a-z-]+:?)"

@@ -141,7 +141,7 @@ def moving_routes(
         return made
 
     arbiter = build_arbiter(
-        read_settings({**shipped, "ROUTES": "yes", **environment}),
+        read_settings({**shipped, "ROUTES": "true", **environment}),
         dynamodb=local.dynamodb,
         ec2=ec2,
         events=client(aws, "events", EVENTS_CONFIG),

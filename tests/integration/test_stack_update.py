@@ -142,6 +142,6 @@ def test_an_environment_of_the_old_version_takes_nothing_new(
 
 def test_what_this_aws_cannot_update_is_refused_by_name(aws: EmbeddedAws, update: Update) -> None:
     update(NotifyEmail="somebody@example.com")
-    with pytest.raises(TemplateError, match=r"cannot delete.*NotifyByEmail"):
+    with pytest.raises(TemplateError, match=r"cannot delete.*EmailSubscription"):
         update()
-    aws.stack.resources.pop("NotifyByEmail")
+    aws.stack.resources.pop("EmailSubscription")

@@ -118,7 +118,7 @@ def load_policy() -> Policy:
         "TOPIC_ARN": "arn:aws:sns:eu-central-1:123456789012:alerts",
         "RUNBOOK_URL": "",
         "DRIFT_SECONDS": template["Parameters"]["DriftSeconds"]["Default"],
-        "ROUTES": "no",
+        "ROUTES": "false",
         "ROUTES_ROLE": "",
     }
     return read_settings(environment).policy

@@ -185,7 +185,7 @@ class Region:
         self.arbiter = dataclasses.replace(self.arbiter, policy=self.policy)
 
     def move_routes(self) -> None:
-        """Deploys the arbiter as with `OverlayAddresses=yes`."""
+        """Deploys the arbiter as with `EnableOverlayIps=true`."""
         self.moved_kinds = (of_moves(self, self.routes),)
         self.surveyed_kinds = (of_looks(self, self.routes),)
         kinds = Kinds(Preflight(self), *self.moved_kinds)

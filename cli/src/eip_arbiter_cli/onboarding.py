@@ -286,10 +286,10 @@ class _Look:
             raise refused("the nodes are in several VPCs, and an overlay address needs them in one")
         if block := _in_range(destination, tables[chosen[0]]):
             raise refused(f"{destination} is in the VPC's range {block}. Choose one outside it.")
-        if plane.parameters.get("OverlayAddresses") != "yes":
+        if plane.parameters.get("EnableOverlayIps") != "true":
             raise refused(
                 "the stack may not change routes. Type: make deploy "
-                'ARGS="--parameter-overrides OverlayAddresses=yes"'
+                'ARGS="--parameter-overrides EnableOverlayIps=true"'
             )
         before: dict[str, str] = next(iter(said.values()), {})
         for each in said.values() or [before]:

@@ -31,7 +31,7 @@ locals {
         { for option, value in address.options : "eip-arbiter:${option}" => value },
       )
     } },
-    merge([for resource, address in var.overlay_addresses : {
+    merge([for resource, address in var.overlay_ips : {
       for name, id in address.route_tables : "route table ${name} of ${resource}" => {
         id = id
         tags = {
@@ -43,7 +43,7 @@ locals {
       }
     }]...),
     # Two addresses may share a table, which has this tag once.
-    { for name, id in merge(values(var.overlay_addresses)[*].route_tables...) : "route table ${name}" => {
+    { for name, id in merge(values(var.overlay_ips)[*].route_tables...) : "route table ${name}" => {
       id   = id
       tags = { "eip-arbiter:routes" = "yes" }
     } },
@@ -69,7 +69,7 @@ resource "aws_iam_role_policy_attachment" "nodes" {
 
   lifecycle {
     precondition {
-      condition     = length(var.addresses) + length(var.overlay_addresses) > 0
+      condition     = length(var.addresses) + length(var.overlay_ips) > 0
       error_message = "A cluster has one address or more."
     }
 

@@ -6,6 +6,6 @@ output "agent_conf" {
     bus = ${var.arbiter.bus_name}
     table = ${var.arbiter.table_name}
     function_url = ${var.arbiter.function_url}
-    resources = ${join(", ", concat(keys(var.addresses), keys(var.overlay_addresses)))}
+    resources = ${join(", ", concat(keys(var.addresses), keys(var.overlay_ips)))}
   CONF
 }

@@ -57,11 +57,11 @@ variable "addresses" {
   }
 }
 
-variable "overlay_addresses" {
+variable "overlay_ips" {
   description = <<-TEXT
     The overlay addresses by the Pacemaker resource that each one follows, such as { vip = { destination =
     "10.99.0.10/32", route_tables = { a = "rtb-...", b = "rtb-..." } } }. The names of the tables are yours, and
-    each table has one name for all addresses. The control plane needs the parameter OverlayAddresses = "yes".
+    each table has one name for all addresses. The control plane needs the parameter EnableOverlayIps = "true".
   TEXT
   type = map(object({
     destination  = string
@@ -71,15 +71,15 @@ variable "overlay_addresses" {
   default = {}
 
   validation {
-    condition = alltrue([for address in values(var.overlay_addresses) : length(setsubtract(keys(address.options),
+    condition = alltrue([for address in values(var.overlay_ips) : length(setsubtract(keys(address.options),
     ["serve-without"])) == 0])
     error_message = "The only option of an overlay address is serve-without."
   }
 
   validation {
     # The tag that lets the arbiter change a table is made once for each name.
-    condition = alltrue([for name in distinct(flatten([for address in values(var.overlay_addresses) : keys(address.route_tables)])) :
-    length(distinct([for address in values(var.overlay_addresses) : address.route_tables[name] if contains(keys(address.route_tables), name)])) == 1])
+    condition = alltrue([for name in distinct(flatten([for address in values(var.overlay_ips) : keys(address.route_tables)])) :
+    length(distinct([for address in values(var.overlay_ips) : address.route_tables[name] if contains(keys(address.route_tables), name)])) == 1])
     error_message = "The same name stands for different route tables. Give each route table a name of its own."
   }
 }

@@ -45,7 +45,7 @@ def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: EmbeddedAws) -> None:
     monkeypatch.setattr(installer, "installer", lambda s: script.format(sorted(s.items())).encode())
     monkeypatch.setattr(installer, "POLL_SECONDS", 0.01)
     # The arbiter that moves routes is in this process: see `moving_routes`.
-    monkeypatch.setitem(aws.stack.parameters, "OverlayAddresses", "yes")
+    monkeypatch.setitem(aws.stack.parameters, "EnableOverlayIps", "true")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
     aws.s3.buckets.clear()
     aws.s3.ahead_seconds = 0
@@ -296,8 +296,8 @@ def test_what_is_in_the_way_is_named_before_any_change(
     assert "one IP address" in refusal(*nodes, "--address", "10.99.0.0/24")
     assert "VPC's range" in refusal(*nodes, "--address", "10.0.9.9", "--route-table", tables[0])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(both.aws.stack.parameters, "OverlayAddresses", "no")
-        assert "OverlayAddresses=yes" in refusal(*nodes, "--address", VIP)
+        patch.setitem(both.aws.stack.parameters, "EnableOverlayIps", "false")
+        assert "EnableOverlayIps=true" in refusal(*nodes, "--address", VIP)
     route = {"RouteTableId": tables[0], "DestinationCidrBlock": f"{VIP}/32"}
     ec2(both).replace_route(**route, NetworkInterfaceId=both.world.nodes["n2"].interface_id)
     assert "leads to several nodes" in refusal(*nodes, "--address", VIP)

@@ -178,11 +178,11 @@ def test_a_stack_that_moves_no_routes_any_more_says_so_and_moves_elastic_ips(
     routing.hear(both(cluster.stands_by("n2")))
     routing.hear(both(cluster.claims("n1", lost=())))
     assert set(cluster.world.leads_to("vip").values()) == {"n1"}
-    moving_routes(aws, routing, ROUTES="no")
+    moving_routes(aws, routing, ROUTES="false")
     routing.hear(both(cluster.stands_by("n1")), after_seconds=20)
     routing.hear(both(cluster.claims("n2", lost=())))
     assert cluster.world.holder("eip") == "n2"
-    assert "OverlayAddresses of this stack is not yes" in str(routing.told)
+    assert "EnableOverlayIps of this stack is not true" in str(routing.told)
 
 
 def test_a_role_that_cannot_be_assumed_keeps_no_elastic_ip_from_its_node(

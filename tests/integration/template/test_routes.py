@@ -36,13 +36,13 @@ def _evaluator() -> None:
 
 
 @functools.cache
-def translated(overlay_addresses: str) -> Translation:
-    return translate(ROOT / "template.yaml", {"OverlayAddresses": overlay_addresses})
+def translated(overlay_ips: str) -> Translation:
+    return translate(ROOT / "template.yaml", {"EnableOverlayIps": overlay_ips})
 
 
-def policies(owner: str, overlay_addresses: str = "yes") -> list[Any]:
+def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
     """Those of a role, or a managed one, as they are deployed."""
-    made = translated(overlay_addresses)
+    made = translated(overlay_ips)
     named = {name: name for name in made.template["Resources"]}
     values = {**named, **made.parameters, **HERE, "AWS::StackName": "eip-arbiter"}
     resolver = Resolver(
@@ -67,10 +67,10 @@ def test_the_functions_that_move_addresses_change_tagged_tables_only() -> None:
     assert answers == ([True] * 2 + [False] * 2) * len(MOVING)
 
 
-def test_nobody_else_does_and_no_stack_without_overlay_addresses() -> None:
+def test_nobody_else_does_and_no_stack_without_overlay_ips() -> None:
     asked = [
         *(policies(who) for who in ("DashboardRole", "NodePolicy", "OperatorPolicy")),
-        *(policies(role, "no") for role in MOVING),
+        *(policies(role, "false") for role in MOVING),
     ]
     answers = evaluate([(own, Request(a, TABLE, TAGGED)) for own in asked for a in CHANGES])
     assert "Allowed" not in answers

@@ -33,7 +33,7 @@ _FORMS = {
     "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
     "RUNBOOK_URL": (".*", "a URL or empty"),
     "DRIFT_SECONDS": _NUMBER,
-    "ROUTES": ("yes|no", "yes or no"),
+    "ROUTES": ("true|false", "true or false"),
     "ROUTES_ROLE": (".*", "a role or empty"),
 }
 
@@ -82,6 +82,6 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     policy = Policy(
         ec2_call_ms=EC2_CALL_MS, drift_grace_ms=1000 * int(environment["DRIFT_SECONDS"])
     )
-    more = environment["ROUTES"] == "yes", environment["ROUTES_ROLE"], environment["STACK_NAME"]
+    more = environment["ROUTES"] == "true", environment["ROUTES_ROLE"], environment["STACK_NAME"]
     people = environment["TOPIC_ARN"], environment["RUNBOOK_URL"]
     return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more, *people)

@@ -150,7 +150,7 @@ class Kinds:
         for kind in self._kinds:
             if kind.knows(any_id):
                 return kind
-        text = f"{any_id} is an overlay address, and OverlayAddresses of this stack is not yes"
+        text = f"{any_id} is an overlay address, and EnableOverlayIps of this stack is not true"
         raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)
 
 
