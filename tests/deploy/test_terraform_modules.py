@@ -57,7 +57,7 @@ module "web" {
     vip = {
       destination  = "10.99.0.10/32"
       route_tables = { a = "rtb-1", b = "rtb-2" }
-      options      = { serve-without = "no" }
+      options      = { require-address = "true" }
     }
     db = { destination = "10.99.0.11/32", route_tables = { a = "rtb-1" } }
   }
@@ -68,8 +68,8 @@ TABLES_1, TABLES_2 = (
     f'{{ destination = "10.99.0.1{n}/32", route_tables = {{ a = "rtb-{n}" }} }}' for n in (1, 2)
 )
 OF_AN_INSTANCE = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
-OF_A_ROUTE = {tags.TAG_SERVE_WITHOUT}
-OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_SERVE_WITHOUT}
+OF_A_ROUTE = {tags.TAG_REQUIRE_ADDRESS}
+OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_REQUIRE_ADDRESS}
 
 
 def text(folder: str) -> str:
@@ -133,8 +133,16 @@ def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Ter
     made = r'\+ key +=\s"(.+)"\n.*\+ resource_id = "(rtb-.+)"\n.*\+ value +=\s"(.+)"'
     tagged = re.findall(made, planned)
     assert sorted(tagged) == [
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-1", "web resource=vip stack=bus serve-without=no"),
-        ("eip-arbiter:route:10.99.0.10/32", "rtb-2", "web resource=vip stack=bus serve-without=no"),
+        (
+            "eip-arbiter:route:10.99.0.10/32",
+            "rtb-1",
+            "web resource=vip stack=bus require-address=true",
+        ),
+        (
+            "eip-arbiter:route:10.99.0.10/32",
+            "rtb-2",
+            "web resource=vip stack=bus require-address=true",
+        ),
         ("eip-arbiter:route:10.99.0.11/32", "rtb-1", "web resource=db stack=bus"),
         ("eip-arbiter:routes", "rtb-1", "yes"),
         ("eip-arbiter:routes", "rtb-2", "yes"),

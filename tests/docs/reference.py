@@ -48,11 +48,11 @@ TAGS = {
             " lowest of the others. Default: 0"
         ),
     ),
-    tags.TAG_SERVE_WITHOUT: (
+    tags.TAG_REQUIRE_ADDRESS: (
         "Elastic IP",
         (
-            "`no`: the service must not start until the address is there. Default: `yes`, see"
-            " [Design](design.md#a-service-without-its-address)"
+            "`true`: the service must not start until the node has the address. Default: `false`,"
+            " see [Design](design.md#a-service-without-its-address)"
         ),
     ),
     tags.TAG_PRIORITY: (
@@ -76,7 +76,7 @@ ROUTE_TABLE_TAGS = {
     f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32": (
         "the table carries this [overlay address](overlay.md). The value is the cluster's name, and"
         " then the address's options without their prefix, the same on all its tables:"
-        " `web resource=vip serve-without=no stack=eip-arbiter`"
+        " `web resource=vip require-address=true stack=eip-arbiter`"
     ),
 }
 METRICS = {

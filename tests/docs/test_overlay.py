@@ -26,7 +26,7 @@ def test_the_arbiter_takes_a_tables_tag_as_the_reference_shows_it() -> None:
     ((key, value),) = re.findall(r"`(eip-arbiter:route:.+?)`.*`(web .+?)`", reference)
     ((destination, said),) = declared({"Tags": [{"Key": key, "Value": value}]}).items()
     assert (said.cluster, said.resource, said.wrong_of(destination)) == ("web", "vip", "")
-    assert not said.serve_without
+    assert said.require_address
 
 
 CLUSTER = """

@@ -28,13 +28,17 @@ class Overlay:
     tables: int
     in_one_vpc: bool
 
-    def address(self, cluster: int, number: int, resource: str, *, serve_without: bool) -> Address:
+    def address(
+        self, cluster: int, number: int, resource: str, *, require_address: bool
+    ) -> Address:
         """The address of a resource, with its tables in its id."""
         vpc = self.vpc(cluster)
         names = (f"rtb-{16 * vpc + table:017x}" for table in range(self.tables))
         ip = f"10.99.{cluster if self.in_one_vpc else 0}.{10 + number}"
         place = RouteSet(tuple(names), f"{ip}/32", f"c{cluster + 1}")
-        return Address(resource, str(place), ip, None, serve_without=serve_without, kind=ROUTE_KIND)
+        return Address(
+            resource, str(place), ip, None, require_address=require_address, kind=ROUTE_KIND
+        )
 
     def vpc(self, cluster: int) -> int:
         """The number of the VPC where a cluster is."""

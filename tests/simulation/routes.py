@@ -192,7 +192,7 @@ class RouteTables:
                 continue
             cluster_id, address = self._ec2.addresses[allocation_id]
             address = self._ec2.retagged.get(allocation_id, address)
-            waits = "" if address.serve_without else " serve-without=no"
+            waits = " require-address=true" if address.require_address else ""
             said = f"{cluster_id} resource={address.resource}{waits}"
             tags[f"{ROUTE_TAG_PREFIX}{destination}"] = said
         return [{"Key": key, "Value": value} for key, value in tags.items()]

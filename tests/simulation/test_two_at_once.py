@@ -205,7 +205,7 @@ def test_a_holder_that_lost_its_tag_long_ago_is_replaced(seed: int) -> None:
 
 
 def test_a_service_that_waits_for_its_address_starts_where_the_address_still_is(seed: int) -> None:
-    """With `serve-without=no`, which every fourth seed has, a planned failover is taken back."""
+    """With `require-address=true`, which every fourth seed has, a switchover is reverted."""
     stage = Stage(4 * seed - 1)
     stage.ec2.refused.update(node.interface_id for node in stage.cluster.nodes)
     stage.standby()

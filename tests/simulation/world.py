@@ -104,9 +104,9 @@ class SimulatedCluster:
         self, region: Region, index: int, number: int, resource: str, setup: Setup
     ) -> str:
         """Makes a resource's address, which starts on any node if it is an overlay address."""
-        serve_without, overlay = (setup.seed + number + 1) % 4 > 0, setup.overlay
+        require_address, overlay = (setup.seed + number + 1) % 4 == 0, setup.overlay
         if overlay and number in overlay.numbers:
-            address = overlay.address(index, number, resource, serve_without=serve_without)
+            address = overlay.address(index, number, resource, require_address=require_address)
             tagged = [node for node in self.nodes if node.name not in self.spares]
             region.routes.carry(
                 *(self.cluster_id, address),
@@ -117,7 +117,7 @@ class SimulatedCluster:
         allocation_id = f"eipalloc-{16 * (index + 1) + number + 1:017x}"
         address = Address(
             *(resource, allocation_id, f"203.0.{index}.{number + 1}", number),
-            serve_without=serve_without,
+            require_address=require_address,
         )
         region.ec2.addresses[allocation_id] = (self.cluster_id, address)
         return allocation_id

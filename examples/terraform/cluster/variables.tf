@@ -52,8 +52,8 @@ variable "addresses" {
 
   validation {
     condition = alltrue([for address in values(var.addresses) : length(setsubtract(keys(address.options),
-    ["private-ip-index", "serve-without"])) == 0])
-    error_message = "The options of an address are private-ip-index and serve-without."
+    ["private-ip-index", "require-address"])) == 0])
+    error_message = "The options of an address are private-ip-index and require-address."
   }
 }
 
@@ -72,8 +72,8 @@ variable "overlay_ips" {
 
   validation {
     condition = alltrue([for address in values(var.overlay_ips) : length(setsubtract(keys(address.options),
-    ["serve-without"])) == 0])
-    error_message = "The only option of an overlay address is serve-without."
+    ["require-address"])) == 0])
+    error_message = "The only option of an overlay address is require-address."
   }
 
   validation {

@@ -116,11 +116,21 @@ class TestAnAddress:
     def test_whose_service_is_to_wait_for_it_is_registered_so(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
-        assert cluster.address.serve_without
-        tag(ec2, allocation(cluster), "serve-without", "no")
+        assert not cluster.address.require_address
+        tag(ec2, allocation(cluster), "require-address", "true")
         watched.calm()
         watched.look()
-        assert not cluster.address.serve_without
+        assert cluster.address.require_address
+
+    def test_invalid_require_address_tag_is_reported_and_keeps_the_stored_value(
+        self, ec2: Any, watched: Watched, cluster: Cluster
+    ) -> None:
+        for value in ("true", "ture"):
+            tag(ec2, allocation(cluster), "require-address", value)
+            watched.calm()
+            watched.look(1)
+            assert cluster.address.require_address
+        assert "eip-arbiter:require-address is 'ture'" in watched.problems
 
     def test_that_no_cluster_has_yet_is_refused_with_the_reason(
         self, ec2: Any, cluster: Cluster, local: Local

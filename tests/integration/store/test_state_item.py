@@ -24,7 +24,7 @@ def test_an_item_of_the_version_before_is_read() -> None:
     assert snapshot.addresses["eip"] == Address("eip", "eipalloc-1", "203.0.113.1")
     vip = snapshot.addresses["vip"]
     assert (vip.denied_term, vip.term, vip.deadline_ms, vip.changed_at_ms) == (20, 21, 22, 23)
-    assert (vip.private_ip_index, vip.serve_without, vip.throttled) == (None, False, True)
+    assert (vip.private_ip_index, vip.require_address, vip.throttled) == (None, True, True)
     assert vip.request == FailoverRequest("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
     assert snapshot.nodes["i-2"].ec2_event == InstanceStateEvent("stopped", 52, 53)
     assert (snapshot.paused_by, snapshot.replaced_pause) == ("alice", "bob")

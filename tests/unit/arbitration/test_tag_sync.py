@@ -170,9 +170,9 @@ def test_one_that_lost_its_tag_keeps_its_place_while_a_node_speaks_of_its_resour
 
 
 def test_whether_a_service_may_start_without_its_address_is_the_tags_word() -> None:
-    waits = replace(tag("eip", 1), serve_without=False)
+    waits = replace(tag("eip", 1), require_address=True)
     plan = plan_sync(state(entry("eip", 1)), (waits,), NOW)
-    assert plan.addresses == {"eip": entry("eip", 1, serve_without=False)}
+    assert plan.addresses == {"eip": entry("eip", 1, require_address=True)}
     assert [(what.value, text) for what, _, text in plan.changes] == [
         ("chosen", "the service of 203.0.113.1 (eip) waits for it from now on, by EC2's tags")
     ]

@@ -115,7 +115,7 @@ def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good
         ({"changed_at_ms": NOW - 3_999}, None),
         ({"changed_at_ms": NOW - 4_000}, "early"),
         ({"changed_at_ms": NOW, "throttled": True}, "early"),
-        ({"serve_without": False}, None),
+        ({"require_address": True}, None),
         ({"denied_term": 7}, "ec2"),
         ({"denied_term": 6}, "early"),
         ({"denied_term": 7, "replies": {N1: Reply("ec2")}}, "early"),

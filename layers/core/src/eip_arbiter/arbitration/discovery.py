@@ -467,12 +467,12 @@ class _Making:
         """What people choose by a tag alone: whether the service may start without it."""
         for tag in self.tagged:
             entry = self.entries.get(tag.resource)
-            if entry is not None and entry.serve_without != tag.serve_without:
-                does = "may start without it" if tag.serve_without else "waits for it"
+            if entry is not None and entry.require_address != tag.require_address:
+                does = "waits for it" if tag.require_address else "may start without it"
                 sentence = (
                     f"the service of {describe_address(tag)} {does} from now on, by EC2's tags"
                 )
-                entry = replace(entry, serve_without=tag.serve_without)
+                entry = replace(entry, require_address=tag.require_address)
                 self._change(TagChange.START_POLICY_CHANGED, entry, sentence)
 
     def reindex(self) -> None:

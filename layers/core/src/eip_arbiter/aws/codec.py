@@ -158,7 +158,7 @@ ADDRESS = Codec(
         lambda raw: None if raw == key.NO_PRIVATE_IP else raw,
         lambda index: key.NO_PRIVATE_IP if index is None else index,
     ),
-    serve_without=Key("w", lambda waits: not waits, lambda serves: not serves),
+    require_address="w",
     holder=key.HOLDER,
     term=Key(key.TERM, always=True),
     phase=Key(key.PHASE, Phase, lambda phase: phase.value, always=True),

@@ -23,8 +23,8 @@ from botocore.session import Session
 from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
+    TAG_REQUIRE_ADDRESS,
     TAG_RESOURCE,
-    TAG_SERVE_WITHOUT,
     TAG_STACK,
     read_boolean,
     tags_to_dict,
@@ -55,7 +55,7 @@ TAG_ROUTES = "eip-arbiter:routes"
 """On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
 the keys below, which name the destinations."""
 ROUTE_TAG_PREFIX = "eip-arbiter:route:"
-_OPTIONS = (TAG_RESOURCE, TAG_SERVE_WITHOUT, TAG_STACK)
+_OPTIONS = (TAG_RESOURCE, TAG_REQUIRE_ADDRESS, TAG_STACK)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,9 @@ class RouteTag:
         return self.options.get(TAG_RESOURCE) or DEFAULT_RESOURCE
 
     @property
-    def serve_without(self) -> bool:
-        """Whether the service may start before the routes lead to its node."""
-        return read_boolean(self.options, TAG_SERVE_WITHOUT, default=True)
+    def require_address(self) -> bool:
+        """Whether the service must wait until the routes lead to its node."""
+        return read_boolean(self.options, TAG_REQUIRE_ADDRESS)
 
     def wrong_of(self, destination: str) -> str:
         """Which of it cannot be taken; "" for nothing. Nothing can be taken instead."""
@@ -188,7 +188,7 @@ class OverlayIp:
             ip=self.place.destination.partition("/")[0],
             kind=ROUTE_KIND,
             private_ip_index=None,
-            serve_without=said.serve_without,
+            require_address=said.require_address,
             tag_errors=self.wrong or wrong or validate_stack_tag(said.options, stack),
             stack_tag_advice=""
             if TAG_STACK in said.options

@@ -23,7 +23,7 @@ TAG_PRIORITY = "eip-arbiter:priority"
 TAG_NOFAILOVER = "eip-arbiter:nofailover"
 TAG_INTERFACE = "eip-arbiter:interface"
 TAG_PRIVATE_IP_INDEX = "eip-arbiter:private-ip-index"
-TAG_SERVE_WITHOUT = "eip-arbiter:serve-without"
+TAG_REQUIRE_ADDRESS = "eip-arbiter:require-address"
 DEFAULT_RESOURCE = "eip"
 
 _YES, _NO = ("true", "yes", "1"), ("false", "no", "0")
@@ -41,9 +41,9 @@ def read_integer(tags: Mapping[str, str], key: str) -> int:
     return int(text) if _is_whole(text) else 0
 
 
-def read_boolean(tags: Mapping[str, str], key: str, *, default: bool = False) -> bool:
-    """Whether a tag says yes; `default` where it is missing."""
-    return tags[key].lower() in _YES if tags.get(key) else default
+def read_boolean(tags: Mapping[str, str], key: str) -> bool:
+    """Return whether a tag is set to true. A missing or invalid value counts as false."""
+    return tags.get(key, "").lower() in _YES
 
 
 def validate_instance_tags(tags: Mapping[str, str], interfaces: Collection[str], taken: str) -> str:
@@ -71,13 +71,13 @@ def validate_address_tags(tags: Mapping[str, str]) -> str:
     """Which tags of an Elastic IP do not fit; "" for none. Nothing can be taken instead."""
     no_number = not _is_whole(tags.get(TAG_PRIVATE_IP_INDEX) or "0")
     no_name = not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE)
-    no_word = tags.get(TAG_SERVE_WITHOUT, "").lower() not in ("", *_YES, *_NO)
+    no_word = tags.get(TAG_REQUIRE_ADDRESS, "").lower() not in ("", *_YES, *_NO)
     return _told(
         tags,
         {
             TAG_PRIVATE_IP_INDEX: no_number and "not a whole number from 0 on",
             TAG_RESOURCE: no_name and "not the name of a resource",
-            TAG_SERVE_WITHOUT: no_word and "neither true nor false",
+            TAG_REQUIRE_ADDRESS: no_word and "neither true nor false",
         },
     )
 

@@ -404,8 +404,9 @@ class Address:
     `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
     `ended_orders`: the marks of the last orders, the newest last, so that asking again does
     nothing. `denials`: so often in a row the holder denied it, and EC2 had it there.
-    `serve_without`: may its service start before EC2 moved it? `denied_term`: the last one whose
-    move EC2 said no to. `throttled`: EC2's rate limit stopped the last try to move it.
+    `require_address`: the service must not start until EC2 has moved the address.
+    `denied_term`: the last one whose move EC2 said no to.
+    `throttled`: EC2's rate limit stopped the last try to move it.
     `target_stopped`: during the unfinished move, the holder was last known not to run the service.
     `answers`: by instance id, what those are told who ask for it. `taken`: see `wrong_moves`.
     `granted_at_ms`: the last grant that was not for drift. `moves_in_a_row`: automatic
@@ -434,7 +435,7 @@ class Address:
     consecutive_failovers: int = 0
     false_drift_count: int = 0
     tag_errors: str = ""
-    serve_without: bool = True
+    require_address: bool = False
     denied_term: int = 0
     throttled: bool = False
     target_stopped: bool = False

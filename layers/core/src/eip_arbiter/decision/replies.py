@@ -127,7 +127,7 @@ class _Asker:
         is_slow = address.throttled or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
         waits = self.state.claim is not None and not self._is_banned
         has_stayed = is_shown and address.interface_id == self.node.interface_id
-        may_start = address.serve_without or has_stayed
+        may_start = not address.require_address or has_stayed
         return reasons.START_EARLY if waits and is_slow and may_start else None
 
     def _barred(self) -> str | None:
