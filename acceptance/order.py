@@ -80,7 +80,7 @@ STEPS = (
           "puts an Elastic IP of its own on the standby and takes it away"),
     _step("way_endpoint", "boot", ways.with_endpoints, 5.5,
           "the same again, once the stack has been given VPC endpoints"),
-    _step("widget", "nodes_stack", watching.widget, 0.1, "invokes the widget's function"),
+    _step("widget", "nodes_stack", watching.widget, 0.1, "invokes the dashboard function"),
     _step("search", "doctor", watching.search, 1, "reads the metrics as the dashboard does"),
     _step("logs", "nodes_stack", watching.logs, 0.2, "looks for a decision in the log"),
     _step("event_latency", "nodes_stack", watching.event_latency, 0.1,

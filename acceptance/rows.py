@@ -66,8 +66,9 @@ QUESTIONS: Mapping[str, Question] = {
         "Reports can be throttled. Ask for more concurrent executions in Service Quotas."),
     "control_stack": Question(
         "Does the arbiter's stack deploy?", "yes, with a function URL",
-        "Without a function URL, deploy with EnableFunctionUrl=false: failovers then need EventBridge. For "
-        "any other reason, correct what CloudFormation names, then run with --resume."),
+        "Without a function URL, deploy with EnableFunctionUrl=false: failovers then need "
+        "EventBridge. For any other reason, correct what CloudFormation names, then run with "
+        "--resume."),
     "nodes_stack": Question(
         "Does the classic stack deploy?", "yes",
         "Correct what CloudFormation names, or take another --region."),

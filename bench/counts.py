@@ -13,7 +13,7 @@ CLUSTERS = 1_000
 
 
 def counts() -> dict[str, int]:
-    """Bytes of what is sent in calm, and the calls of one look of the watch."""
+    """Bytes of what is sent in calm, and the calls of one look of the reconciler."""
     snapshot = builders.snapshot(builders.holding(), builders.standing_by())
     report = builders.node_report(1, state="started").to_detail()
     calls = watch(CLUSTERS)["calls"]

@@ -1,4 +1,4 @@
-"""How long one look of the watch takes at many clusters, without AWS's time."""
+"""How long one look of the reconciler takes at many clusters, without AWS's time."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Aws:
         return text
 
     def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's name
-        """The clusters' states; the watch remembers nothing of them."""
+        """The clusters' states; the reconciler remembers nothing of them."""
         self.made["BatchGetItem"] += 1
         found = []
         for key in RequestItems[TABLE]["Keys"]:

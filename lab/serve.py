@@ -45,7 +45,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
         return f"http://{_LOOPBACK}:{self.server_address[1]}/"
 
     def __enter__(self) -> Self:
-        """Looks once, since the watch's first minute is still to come, and serves."""
+        """Looks once, since the reconciler's first minute is still to come, and serves."""
         self.aws.invoke("Reconciler", {})
         self._thread.start()
         return self

@@ -59,7 +59,7 @@ def judge(promise: Promise, came: Came, fault: str, *, twisted: bool = True) -> 
 
 def _false_greens(promise: Promise) -> list[str]:
     said = {
-        "the watch saw nothing wrong": promise.not_ready == 0,
+        "the reconciler saw nothing wrong": promise.not_ready == 0,
         f"the doctor said {promise.doctor!r}": promise.well,
         f"the plan was {promise.plan!r}": not promise.why_not,
         "the agent's doctor on a standby was sure of it": promise.failover == "ok",
@@ -70,7 +70,7 @@ def _false_greens(promise: Promise) -> list[str]:
 def _false_reds(promise: Promise, node: str) -> list[str]:
     why = "; ".join(promise.why_not) or promise.doctor
     said = {
-        f"the watch was not ready ({why})": promise.not_ready > 0,
+        f"the reconciler was not ready ({why})": promise.not_ready > 0,
         f"the plan was {promise.plan!r}": promise.to is None,
         "its own doctor denied it": promise.failover == "failure" and promise.asked == node,
     }

@@ -204,7 +204,7 @@ def _parts(lab: Lab, plan: Plan, holder: str) -> tuple[str, ...]:
 
 
 def ask(lab: Lab, holder: str, up: list[str]) -> Promise:
-    """What the watch, `plan` and the doctors say now, and whether the service runs.
+    """What the reconciler, `plan` and the doctors say now, and whether the service runs.
 
     `up`: the standbys; one of them is asked for its own doctor's word.
     """

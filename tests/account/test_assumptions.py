@@ -90,6 +90,7 @@ def denied_moves(account: EmbeddedAccount) -> None:
 
 
 # By the words of the page's table: how it is turned false, and what the report then has to say.
+NO_URL = "EnableFunctionUrl=false"
 CASES: dict[str, tuple[Turn, str]] = {
     "A move by instance id needs no tag on the interface": (
         guess("by_instance_checks_interface"), "Healthy after the run tagged the interfaces"),
@@ -115,10 +116,10 @@ CASES: dict[str, tuple[Turn, str]] = {
         no_way_back, "PrivateEndpoints=yes"),
     "IAM knows the instance of a node's credentials": (
         guess("credentials_name_their_instance"), "without the condition on ec2:SourceInstanceARN"),
-    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), "EnableFunctionUrl=false"),
-    "The function URL names the instance": (guess("url_names_the_instance"), "EnableFunctionUrl=false"),
+    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), NO_URL),
+    "The function URL names the instance": (guess("url_names_the_instance"), NO_URL),
     "The classic stack finds its zones": (no_zones, "FirstZone=eu-central-1a"),
-    "The region has function URLs": (no_urls, "EnableFunctionUrl=false"),
+    "The region has function URLs": (no_urls, NO_URL),
     "The account lets the functions move addresses": (denied_moves, "service control policy"),
     "The first boots finish": (broken_boot, "Could not get lock"),
     "The classic stack deploys": (no_capacity, "FirstNode: no capacity"),

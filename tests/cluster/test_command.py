@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:
     with real_site() as site:
-        site.aws.invoke("Reconciler", {})  # a new cluster is listed once the watch has seen it
+        site.aws.invoke("Reconciler", {})  # a new cluster is listed once the reconciler has seen it
         yield site
 
 

@@ -219,13 +219,13 @@ def test_a_route_that_a_person_changed_is_put_back_by_the_watch(
         overlaid.aws.invoke("Reconciler", {})
         return set(overlaid.world.leads_to("vip").values()) == {active}
 
-    overlaid.cluster.wait_until(watched, "the watch puts it back")
+    overlaid.cluster.wait_until(watched, "the reconciler puts it back")
     overlaid.serves(active)
     assert overlaid.address()["term"] == term, "the node kept it throughout"
 
 
 def _age_the_last_move(aws: EmbeddedAws) -> None:
-    """As if it had been two minutes ago: the watch does not judge what is younger than one."""
+    """As if it had been two minutes ago: the reconciler does not judge what is younger than one."""
     aws.client("dynamodb", "lab").update_item(
         TableName=aws.outputs["TableName"],
         Key={"pk": {"S": f"cluster#{CLUSTER_ID}"}, "sk": {"S": "state"}},

@@ -1,4 +1,4 @@
-"""What doctor, plan and the watch promise is what Pacemaker would do, on a real cluster.
+"""What doctor, plan and the reconciler promise is what Pacemaker would do, on a real cluster.
 
 Each trial takes the standby's chance away by Pacemaker's own means, sees that all say so within
 seconds, and that they are well again once it is given back.

@@ -50,7 +50,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
         work_dir=work_dir,
         async_retry_seconds=(0.05, 0.05),
         times=INSTANT,
-        minute_seconds=0,  # the watch looks when a test says so
+        minute_seconds=0,  # the reconciler looks when a test says so
     ) as aws:
         yield aws
 

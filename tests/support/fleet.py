@@ -20,7 +20,7 @@ AT_ONCE = 25
 def fleet(
     cluster: Cluster, names: list[str], changes: Mapping[str, Callable[[Item], None]] | None = None
 ) -> Iterator[None]:
-    """So many clusters like this one, as the watch knows them; `changes` make some of them ill."""
+    """Build copies of this cluster for the reconciler; `changes` make some of them unhealthy."""
     client = cluster.aws.client("dynamodb", "lab")
     memory = DynamoDbMemory(client, cluster.table_name)
     before, calm = memory.list_cluster_ids(), cluster.item()

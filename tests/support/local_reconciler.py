@@ -106,6 +106,6 @@ class Watched:
 
 
 def writable(memory: FleetReader) -> DynamoDbMemory:
-    """The same memory as the watch itself has it."""
+    """The same memory as the reconciler itself has it."""
     assert isinstance(memory, DynamoDbMemory)
     return memory

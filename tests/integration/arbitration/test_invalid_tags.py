@@ -155,7 +155,7 @@ class TestAnAddress:
     def test_that_is_tagged_for_another_private_address_later_is_moved_there(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
-        """All agents restart, or none does: the watch sees it as well."""
+        """All agents restart, or none does: the reconciler sees it as well."""
         for name in ("n1", "n2"):
             interface = cluster.world.nodes[name].interface_id
             ec2.assign_private_ip_addresses(

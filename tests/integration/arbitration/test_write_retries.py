@@ -188,7 +188,7 @@ def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
     cluster: Cluster, local: Local, inspection: Any
 ) -> None:
     local.settle_on_n1(cluster)
-    local.wait(-0.1)  # `operate` waits as long
+    local.wait(-0.1)  # `api` waits as long
     at = []
     for verb in ("pause", "resume"):
         request = {"verb": verb, "cluster": cluster.id}

@@ -20,7 +20,7 @@ COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
 
 
 def healthy(cluster: Cluster) -> Cluster:
-    """n1 is active, n2 could take over, and the watch has seen it."""
+    """n1 is active, n2 could take over, and the reconciler has seen it."""
     cluster.settle_on_n1()
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))

@@ -13,7 +13,7 @@ from integration.template.translated import ROOT, SECTIONS, properties
 from acceptance.plan import MADE
 
 LEVELS = {"Unchecked"}
-"""Of the metrics that the watch writes each minute, those with an alarm."""
+"""Of the metrics that the reconciler writes each minute, those with an alarm."""
 
 
 def written(capsys: pytest.CaptureFixture[str], metric: str) -> list[dict[str, Any]]:

@@ -78,7 +78,7 @@ def test_an_old_event_is_not_worth_a_retry(resources: dict[str, Any]) -> None:
     for name in ("Arbitration", "Reconciler"):
         config = configs[name]
         assert (config["MaximumEventAgeInSeconds"], config["MaximumRetryAttempts"]) == (60, 0)
-    # What the watch missed, it sees a minute later.
+    # What the reconciler missed, it sees a minute later.
     assert configs["Reconciler"]["DestinationConfig"] == {}
     for name in ("Arbitration", "ArbitrationUrgent"):
         destination = configs[name]["DestinationConfig"]["OnFailure"]["Destination"]
