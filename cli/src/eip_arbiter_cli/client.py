@@ -252,7 +252,7 @@ class ControlPlane:
         body = json.loads(response["Payload"].read() or b"null")
         if response.get("FunctionError") or not isinstance(body, dict):
             why = body.get("errorMessage", body) if isinstance(body, dict) else body
-            log = f"aws logs tail /aws/lambda/{function} --since 15m"
+            log = f"aws logs tail /aws/lambda/{self.found_name}-api --since 15m"
             raise CommandError(f"the function {function} failed: {why}; see `{log}`", lost)
         return body
 
