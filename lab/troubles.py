@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import cast
+from typing import Any, cast
 
 from lab.cluster import enclosure
 from lab.cluster.protocol import ClusterError
@@ -22,8 +22,10 @@ from lab.site import CLUSTER_ID, ROOT, Site, status_of
 
 PAGE, TABLE = ROOT / "docs/troubles.md", "| trouble |"
 AWAY_FILE = "/run/eip-agent/away"
-UNREACHABLE_COMMAND = f"sh -c 'echo \"$EIP_MESSAGE|$EIP_COMMAND\" > {AWAY_FILE}'"
+UNREACHABLE_COMMAND = f"sh -c 'echo \"$EIP_EVENT|$EIP_MESSAGE|$EIP_COMMAND\" > {AWAY_FILE}'"
 MISSED_SECONDS, PATIENCE_SECONDS = 90, 300
+OUTAGE_PREFIX, WARNING_MARKER, RESOLVED_PREFIX = "DOWN", " is at risk: ", "Resolved: "
+"""The conventions for alert subjects. This module depends on no other wording."""
 _PACEMAKER = "$(pidof pacemakerd pacemaker-controld)"
 
 
@@ -40,6 +42,10 @@ class OnCall:
     arrived: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)
     _mails: list[Mail] = field(default_factory=list)
+    _events: list[dict[str, Any]] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.site.aws.events.subscribe(lambda _, event: self._events.append(event))
 
     @property
     def cluster(self) -> RealCluster:
@@ -52,8 +58,8 @@ class OnCall:
         self.arrived.append(f"{seconds:.0f} s, {how}: {sentence}")
         print(f"  {self.arrived[-1]}", flush=True)
         is_served = self.site.who_answers() is not None
-        if (sentence.startswith("DOWN") and is_served) or (
-            " at risk" in sentence and not is_served
+        if (sentence.startswith(OUTAGE_PREFIX) and is_served) or (
+            WARNING_MARKER in sentence and not is_served
         ):
             raise ClusterError(f"false, the address is {'' if is_served else 'not '}served")
 
@@ -71,10 +77,21 @@ class OnCall:
 
         self.cluster.wait_until(look, what, PATIENCE_SECONDS)
 
-    def mail(self, part: str) -> Mail:
-        """The first one with this in its subject."""
-        self.until(lambda: any(part in mail.subject for mail in self._mails), f"a mail: {part}")
-        return next(mail for mail in self._mails if part in mail.subject)
+    def wait_for_email(self, detail_type: str, **fields: str) -> Mail:
+        """Wait for an event with this type and these fields, and return the email about it."""
+
+        def find_emails() -> list[Mail]:
+            # An email's subject is the beginning of its event's message.
+            return [
+                mail
+                for event in list(self._events)
+                if event["detail-type"] == detail_type and fields.items() <= event["detail"].items()
+                for mail in self._mails
+                if mail.subject and event["detail"]["sentence"].startswith(mail.subject)
+            ]
+
+        self.until(find_emails, f"an email for {detail_type} {fields}")
+        return find_emails()[0]
 
     def paste(self, command: str, *more: str) -> str:
         """One step: a command as it was delivered; `more` answers its question."""
@@ -99,8 +116,9 @@ class OnCall:
 
         def is_calm() -> bool:
             subjects = [mail.subject for mail in self._mails]
-            began = sum(s.startswith(("DOWN", f"{CLUSTER_ID} is at risk")) for s in subjects)
-            is_closed = began == sum(subject.startswith("Resolved") for subject in subjects)
+            others = [subject for subject in subjects if not subject.startswith(RESOLVED_PREFIX)]
+            opened = sum(s.startswith(OUTAGE_PREFIX) or WARNING_MARKER in s for s in others)
+            is_closed = opened == len(subjects) - len(others)
             return (
                 is_closed
                 and status_of(self.site.aws)["state"] == "ok"
@@ -113,15 +131,15 @@ class OnCall:
 def split_brain(it: OnCall) -> None:
     """Split-brain."""
     it.cluster.partition(it.standby)
-    it.paste(it.mail("split-brain").commands[0])
+    it.paste(it.wait_for_email("Problem Opened", kind="split-brain").commands[0])
     it.do("repair the network", it.cluster.heal)
 
 
 def holder_dead(it: OnCall) -> None:
     """The active node dies."""
     it.cluster.power_off(it.active)
-    it.mail(" moved ")
-    it.paste(it.mail("cannot take over").commands[0])
+    it.wait_for_email("Address Moved")
+    it.paste(it.wait_for_email("Problem Opened", kind="node").commands[0])
     it.do(f"start {it.active}", lambda: it.cluster.power_on(it.active))
 
 
@@ -130,7 +148,7 @@ def banned_then_dead(it: OnCall) -> None:
     it.cluster.pcs(it.active, "resource", "ban", "eip", it.standby)
     it.cluster.power_off(it.active)
     it.began = time.monotonic()
-    it.paste(it.mail("DOWN").commands[0], "--yes")
+    it.paste(it.wait_for_email("Problem Opened", kind="down").commands[0], "--yes")
     it.until(lambda: it.site.who_answers() == it.standby, "the command has ended the outage")
     it.do(f"start {it.active}", lambda: it.cluster.power_on(it.active))
 
@@ -138,7 +156,7 @@ def banned_then_dead(it: OnCall) -> None:
 def moved_by_hand(it: OnCall) -> None:
     """Somebody moves the address by hand."""
     it.site.world.associate(it.standby)
-    it.mail("moved back")
+    it.wait_for_email("Address Moved", rule="R080")
 
 
 def control_plane_away(it: OnCall) -> None:
@@ -146,14 +164,17 @@ def control_plane_away(it: OnCall) -> None:
     for service in ("dynamodb", "lambda", "events"):
         it.site.aws.faults.set("error", service=service, code="ServiceUnavailable", status=503)
     it.until(lambda: it.on(it.standby, f"cat {AWAY_FILE}"), "the node's command")
-    sentence, _, command = it.on(it.standby, f"cat {AWAY_FILE}").strip().partition("|")
+    _, sentence, command = it.on(it.standby, f"cat {AWAY_FILE}").strip().split("|")
     it.arrives("`unreachable_command`", sentence)
     it.do(f"`{command}`", lambda: print(it.on(it.standby, command)))
     it.until(lambda: time.monotonic() - it.beats[-1] >= MISSED_SECONDS, "no heartbeat")
     it.arrives("pager", f"No heartbeat for {MISSED_SECONDS} s.", it.beats[-1] + MISSED_SECONDS)
     it.arrived.sort(key=lambda line: int(line.split()[0]))
     it.site.aws.faults.clear()
-    it.until(lambda: "again" in it.on(it.standby, f"cat {AWAY_FILE}"), "the node's second word")
+    it.until(
+        lambda: it.on(it.standby, f"cat {AWAY_FILE}").startswith("reachable|"),
+        "the node reports that the arbiter is reachable",
+    )
 
 
 def order_not_followed(it: OnCall) -> None:
