@@ -27,13 +27,14 @@ CLEAN_UP = "crm_resource --cleanup --resource eip --node n1"
 DEAD = ("events", "dynamodb", "url")
 
 
-def known(holder: str | None = PEER, **changes: Any) -> LastKnown:
-    found = dataclasses.replace(
-        status(holder, allocation_id="eipalloc-0123456789abcdef0"),
-        interface_ids={ME: "eni-0aaaaaaaaaaaaaaa1"},
-        private_ips={ME: ("10.0.0.10",)},
-    )
-    return LastKnown(dataclasses.replace(found, **changes), ME, "eu-central-1", 0)
+def known(
+    holder: str | None = PEER, allocation_id: str = "eipalloc-0123456789abcdef0", **changes: Any
+) -> LastKnown:
+    """Return the saved state, with these changes to this node's record."""
+    found = status(holder, allocation_id=allocation_id)
+    fields = {"interface_id": "eni-0aaaaaaaaaaaaaaa1", "private_ips": ("10.0.0.10",), **changes}
+    nodes = {**found.nodes, ME: found.node(ME)._replace(**fields)}
+    return LastKnown(dataclasses.replace(found, nodes=nodes), ME, "eu-central-1", 0)
 
 
 MOVE = "crm_resource --move --resource web --node n1 --lifetime PT10M --force"
@@ -84,8 +85,8 @@ def test_there_is_nothing_to_do_once_address_and_service_are_both_here(
 
 def test_where_the_address_cannot_come_no_command_is_told() -> None:
     for less, says in (
-        (known(private_ips={ME: ()}), "has no private address number 0"),
-        (known(interface_ids={}), "is not registered"),
+        (known(private_ips=()), "has no private address number 0"),
+        (known(interface_id=""), "is not registered"),
     ):
         found = advise(less, with_view(node_name="n1"), {}, "eip")
         assert (found.pacemaker, found.ec2) == ("", "")
@@ -95,8 +96,7 @@ def test_where_the_address_cannot_come_no_command_is_told() -> None:
 
 def test_what_was_kept_is_never_more_than_arguments() -> None:
     """The file belongs to the agent's user, and root pastes what it says."""
-    address = dataclasses.replace(status(PEER).addresses["eip"], allocation_id="x; reboot")
-    found = advise(known(addresses={"eip": address}), with_view(node_name="n1"), {}, "eip")
+    found = advise(known(allocation_id="x; reboot"), with_view(node_name="n1"), {}, "eip")
     assert "'x; reboot'" in found.ec2
 
 

@@ -6,7 +6,7 @@ import dataclasses
 from typing import Any
 
 import pytest
-from agent.conclude.test_view import ME, PEER, sight, status, with_view
+from agent.conclude.test_view import ME, PEER, sight, status, with_reports, with_view
 from eip_agent.conclude.verdicts import (
     failure_is_gone,
     may_start_again,
@@ -51,7 +51,7 @@ def test_a_start_waits_on_anything_less(changes: dict[str, Any], says: str) -> N
 
 
 def test_a_start_that_cannot_be_granted_says_what_is_in_the_way() -> None:
-    unknown = dataclasses.replace(status(PEER), last_reports={PEER: (1, 5)})
+    unknown = with_reports(status(PEER), {PEER: (1, 5)})
     verdict = start_verdict(starting(status=unknown), "eip", LAG)
     assert verdict.outcome == "waiting"
     assert "look at the instance's tag eip-arbiter:cluster" in verdict.reason
@@ -92,7 +92,7 @@ def test_while_the_state_cannot_be_read_a_start_believes_in_an_address_that_stay
         {"status_at": 93.0, "status": status(PEER)},  # the state was read since, and says otherwise
         {"sightings": {}},
         # It lost its tag, or was forgotten: nobody takes in what it says, and nobody should.
-        {"status": dataclasses.replace(status(None), last_reports={PEER: (1, 5)})},
+        {"status": with_reports(status(None), {PEER: (1, 5)})},
     ]
     for changes in less:
         assert (
@@ -190,7 +190,7 @@ def test_an_address_is_lost_only_by_positive_evidence(
 def in_table(table_id: str, term: int, *, heard: bool = True, phase: str = "settled") -> Any:
     """The status of a table in which the peer holds the address."""
     found = dataclasses.replace(status(PEER, term=term, phase=phase), table_id=table_id)
-    return found if heard else dataclasses.replace(found, last_reports={PEER: (1, 5)})
+    return found if heard else with_reports(found, {PEER: (1, 5)})
 
 
 @pytest.mark.parametrize(

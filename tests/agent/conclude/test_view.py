@@ -20,7 +20,7 @@ from eip_agent.report.contents import news as news_of
 from eip_agent.settings import Settings
 from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
-from eip_contract.state import AddressStatus, ClusterStatus
+from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 WHOLE = PacemakerView(
@@ -46,9 +46,14 @@ def status(holder: str | None = PEER, **changes: Any) -> ClusterStatus:
     return ClusterStatus(
         version=1,
         addresses={"eip": dataclasses.replace(address, **changes)},
-        node_names={ME: "n1", PEER: "n2"},
-        last_reports={ME: (1, 9), PEER: (1, 5)},
+        nodes={ME: NodeStatus("n1", (1, 9)), PEER: NodeStatus("n2", (1, 5))},
     )
+
+
+def with_reports(state: ClusterStatus, reports: dict[str, tuple[int, int]]) -> ClusterStatus:
+    """Return the state with only these nodes, each with the given `(incarnation, seq)`."""
+    nodes = {i: state.node(i)._replace(last_report=report) for i, report in reports.items()}
+    return dataclasses.replace(state, nodes=nodes)
 
 
 def sight(**changes: Any) -> Sight:
@@ -308,7 +313,7 @@ def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
     known: tuple[int, int] | None, read_at: float, *, unheard: bool
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
-    s = sight(status=dataclasses.replace(status(), last_reports=last), status_at=read_at)
+    s = sight(status=with_reports(status(), last), status_at=read_at)
     assert is_unheard(s, report(), taken_at=100.0) is unheard
 
 

@@ -22,7 +22,7 @@ from eip_agent.doctor.region import try_second_way
 from eip_agent.doctor.way import Facts, judge_way
 from eip_agent.observe.metadata import Identity, Interface, MetadataService
 from eip_agent.settings import Settings
-from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus
+from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
 
 
 def test_versions() -> None:
@@ -106,13 +106,20 @@ def test_without_a_date_the_clock_is_not_judged() -> None:
     assert region.judge_clock("", 0.0).level == "note"
 
 
+N1, N2 = NodeStatus("n1", (4, 8)), NodeStatus("n2", (1, 1))
+
+
+def on_n1(**fields: Any) -> dict[str, Any]:
+    """Return the arguments for `known` that change these fields of this node's record."""
+    return {"nodes": {ME: N1._replace(**fields), PEER: N2}}
+
+
 def known(**changes: Any) -> ClusterStatus:
     address = AddressStatus("eip", PUBLIC_IP, ME, 7, "settled", None, None, 0)
     status = ClusterStatus(
         version=1,
         addresses={"eip": address},
-        node_names={ME: "n1", PEER: "n2"},
-        last_reports={ME: (4, 8), PEER: (1, 1)},
+        nodes={ME: N1, PEER: N2},
     )
     return dataclasses.replace(status, **changes)
 
@@ -121,15 +128,15 @@ def known(**changes: Any) -> ClusterStatus:
     ("changes", "answer", "level", "says"),
     [
         ({"addresses": {}}, agent_says(), "failure", "no address for resource eip"),
-        ({"node_names": {PEER: "n2"}}, {}, "failure", f"no report of {ME}"),
+        ({"nodes": {PEER: N2}}, {}, "failure", f"no report of {ME}"),
         (
-            {"node_names": {PEER: "n2"}},
+            {"nodes": {PEER: N2}},
             agent_says(),
             "failure",
             "does not have the instance tagged eip-arbiter:cluster = web",
         ),
         (
-            {"wrong_tags": {ME: "its tag x is 'y', nonsense"}},
+            on_n1(tag_errors="its tag x is 'y', nonsense"),
             agent_says(),
             "warning",
             "'y', nonsense",
@@ -140,15 +147,15 @@ def known(**changes: Any) -> ClusterStatus:
             "warning",
             "until 2100-01-01 00:00:00Z",
         ),
-        ({"endangered": {ME: "198.51.100.4"}}, agent_says(), "failure", "throw off 198.51.100.4"),
-        ({"nofailover": frozenset({ME})}, agent_says(), "warning", "eip-arbiter:nofailover"),
-        ({"private_ips": {ME: ()}}, agent_says(), "warning", "has no private address number 0"),
-        ({"node_names": {ME: "n1"}}, agent_says(), "failure", "nobody could take over"),
-        ({"node_names": {ME: "x", PEER: "n2"}}, agent_says(), "warning", "this node as x"),
-        ({"last_reports": {ME: (4, 7)}}, agent_says(), "failure", "but the agent sent 4.9"),
-        ({"last_reports": {ME: (3, 99)}}, agent_says(), "failure", "report 3.99"),
-        ({"last_reports": {ME: (5, 0)}}, agent_says(), "failure", "ahead of 4.9"),
-        ({"last_reports": {ME: (4, 9_000)}}, agent_says(), "failure", "ahead of 4.9"),
+        (on_n1(endangered_ip="198.51.100.4"), agent_says(), "failure", "throw off 198.51.100.4"),
+        (on_n1(nofailover=True), agent_says(), "warning", "eip-arbiter:nofailover"),
+        (on_n1(private_ips=()), agent_says(), "warning", "has no private address number 0"),
+        ({"nodes": {ME: N1}}, agent_says(), "failure", "nobody could take over"),
+        (on_n1(name="x"), agent_says(), "warning", "this node as x"),
+        (on_n1(last_report=(4, 7)), agent_says(), "failure", "but the agent sent 4.9"),
+        (on_n1(last_report=(3, 99)), agent_says(), "failure", "report 3.99"),
+        (on_n1(last_report=(5, 0)), agent_says(), "failure", "ahead of 4.9"),
+        (on_n1(last_report=(4, 9_000)), agent_says(), "failure", "ahead of 4.9"),
         ({}, {}, "warning", "not proven without an agent"),
         ({}, agent_says(report=None), "warning", "not proven"),
     ],

@@ -13,7 +13,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import Chance, PacemakerView, Sight, Word
 from eip_agent.settings import Settings
-from eip_contract.state import AddressStatus, ClusterStatus
+from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 ADDRESS = AddressStatus(
@@ -27,7 +27,7 @@ ADDRESS = AddressStatus(
     request_until_ms=0,
 )
 STATUS = ClusterStatus(
-    version=1, addresses={"eip": ADDRESS}, node_names={ME: "n1", PEER: "n2"}, last_reports={}
+    version=1, addresses={"eip": ADDRESS}, nodes={ME: NodeStatus("n1"), PEER: NodeStatus("n2")}
 )
 WHOLE = Sight(
     "n1",

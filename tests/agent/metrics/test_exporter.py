@@ -22,6 +22,7 @@ from eip_agent.remember.board import Board
 from eip_agent.remember.memory import Words
 from eip_agent.remember.sight import PacemakerView
 from eip_agent.settings import Settings
+from eip_contract.state import NodeStatus
 from needs import needed
 
 
@@ -100,7 +101,7 @@ def test_nothing_is_served_unless_it_is_set(board: Board) -> None:
 
 def test_a_node_has_its_name_of_before_until_pacemaker_answers(tmp_path: Path) -> None:
     board = Board("ip-10-0-0-5", ME, Words(str(tmp_path)), lambda *_, **__: None)
-    board.know(status=dataclasses.replace(STATUS, node_names={ME: "n1"}))
+    board.know(status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
     exporter = Exporter(board, Settings(), Clock(), lambda *_, **__: None)
     exporter.start()
     assert b'node_name="n1"' in exporter.text()

@@ -11,6 +11,7 @@ from agent.conclude.test_view import ME, PEER, status
 from eip_agent.observe.state import State
 from eip_agent.remember.board import Board
 from eip_agent.settings import Settings
+from eip_contract.state import NodeStatus
 
 
 def quiet(*_: Any, **__: Any) -> None:
@@ -64,5 +65,6 @@ def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float)
     board = Board("n1", ME, words, quiet)
     state = State(board, Settings(cluster_id="web"), quiet)
     state.take(status(), 10.0)
-    state.take(dataclasses.replace(status(), last_reports={PEER: (1, 6)}, late=late), 20.0)
+    peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
+    state.take(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
     assert board.sight().advanced_at[PEER] == heard_at

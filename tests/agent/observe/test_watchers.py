@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import dataclasses
 import time
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from agent.conclude.test_view import PEER, status, with_view
+from agent.conclude.test_view import PEER, status, with_reports, with_view
 from agent.observe.fakes import FakeCommands, fake_sources
 from eip_agent.calls.channel import ExchangeError
 from eip_agent.calls.commands import Ended
@@ -135,9 +134,9 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
         reader.watchers.read_status()
         return reader.board.sight().unregistered_since
 
-    with_me = dataclasses.replace(status(PEER), last_reports={"i-1": (1, 9), PEER: (1, 1)})
+    with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
     told = "The control plane does not have this instance"
-    without = dataclasses.replace(with_me, last_reports={PEER: (1, 1)})
+    without = with_reports(with_me, {PEER: (1, 1)})
     assert since(None, 1.0) == 101.0, "its first report is yet to be taken in"
     assert since(with_me, 1.0) is None
     assert since(without, 1.0) == since(without, 9.0) == 103.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +12,7 @@ from agent.fakes import FakeNode, wait_until
 from agent.report.test_reporter import Node
 from eip_agent.answer.shown import status_page
 from eip_agent.doctor.local import check_agent
+from eip_contract.state import NodeStatus
 from eip_contract.validation import MAX_COUNTER
 
 if TYPE_CHECKING:
@@ -21,8 +23,9 @@ DAY = 86_400
 
 def ahead(incarnation: int, seq: int) -> Any:
     found = status(ME)
-    found.last_reports[ME] = (incarnation, seq)  # type: ignore[index]
-    return found
+    return dataclasses.replace(
+        found, nodes={**found.nodes, ME: NodeStatus("n1", (incarnation, seq))}
+    )
 
 
 def test_an_agent_that_the_table_is_ahead_of_goes_on_above_it(tmp_path: Path) -> None:

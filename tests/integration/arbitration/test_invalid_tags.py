@@ -187,7 +187,9 @@ class TestANode:
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
-        assert says in read_status(item).wrong_tags[before.instance_id], "what its agent reads"
+        assert says in read_status(item).nodes[before.instance_id].tag_errors, (
+            "what its agent reads"
+        )
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
         watched.look(1)
         assert node(cluster, "n2").tag_errors == ""

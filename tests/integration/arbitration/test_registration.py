@@ -95,7 +95,10 @@ class TestAnElasticIpOfTheNodesOwn:
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
-        assert read_status(item).endangered == {cluster.instance("n2"): own}, "what its agent reads"
+        endangered = {i: node.endangered_ip for i, node in read_status(item).nodes.items()}
+        assert {i: ip for i, ip in endangered.items() if ip} == {cluster.instance("n2"): own}, (
+            "what its agent reads"
+        )
         (place,) = cluster.snapshot.nodes[cluster.instance("n2")].own_elastic_ips.items()
         assert place[1] == own
 

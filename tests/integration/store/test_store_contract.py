@@ -257,8 +257,8 @@ def test_nodes_read_the_same_of_both(
         NOW + 9,
     )
     assert found.replies == refused(builders.N2, NOW)
-    assert status.last_reports == {builders.N1: (1, 1), builders.N2: (1, 1)}
-    assert status.node_names == {builders.N1: "n1", builders.N2: "n2"}
+    reports = {i: (node.name, node.last_report) for i, node in status.nodes.items()}
+    assert reports == {builders.N1: ("n1", (1, 1)), builders.N2: ("n2", (1, 1))}
 
 
 @pytest.mark.parametrize("count", [2, 10])

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from eip_contract import reply as reasons
 from eip_contract.reply import Reply
@@ -115,47 +115,79 @@ class AddressStatus:
         return "" if self.private_ip_index == NO_PRIVATE_IP else self.ip
 
 
+class NodeStatus(NamedTuple):
+    """One node in the state item: its last report, and what EC2 last returned for its instance.
+
+    This is a named tuple because agents read the item often, and tuples are cheap to create.
+
+    Attributes:
+        name: The Pacemaker node name; empty if the item has no report from the node.
+        last_report: The `(incarnation, seq)` of the newest report that the arbiter has accepted,
+            or None. A reader that sees this value advance knows that the node is still reporting.
+        is_late: That report was delivered too late to prove that the node is alive now.
+        is_voter: The arbiter knows that the node uses the quorum device.
+        interface_id: The network interface that receives floating IPs.
+        private_ips: The private IPs of that interface, primary first; None if the instance is
+            not registered.
+        own_elastic_ips: The instance's Elastic IPs that do not belong to the cluster, by private
+            IP.
+        endangered_ip: The own Elastic IP that a move to this node would disassociate, if any.
+        tag_errors: A message that lists the instance's invalid tags, if any.
+        nofailover: The instance is tagged so that automatic failover skips it.
+        source_dest_check_off: The instance also receives packets for IPs that are not its own.
+    """
+
+    name: str = ""
+    last_report: tuple[int, int] | None = None
+    is_late: bool = False
+    is_voter: bool = False
+    interface_id: str = ""
+    private_ips: tuple[str, ...] | None = None
+    own_elastic_ips: Mapping[str, str] = {}
+    endangered_ip: str = ""
+    tag_errors: str = ""
+    nofailover: bool = False
+    source_dest_check_off: bool = False
+
+
+UNKNOWN_NODE = NodeStatus()
+"""The record for an instance that is not in the state item."""
+
+
 @dataclass(frozen=True)
 class ClusterStatus:
-    """What a node reads: addresses by resource, node names by instance id, last reports.
+    """The part of a cluster's state that nodes read.
 
-    `last_reports` maps an instance id to the `(incarnation, seq)` that the control plane has seen
-    last; a reader that watches it advance knows that the other node still speaks. `paused_until_ms`
-    is 0 where the cluster is not paused.
-    `late` are the instances whose last report was delivered too late to tell that they speak now;
-    `former` has the last reports of those that were forgotten. `own_elastic_ips` are by
-    instance and private address those that are none of the cluster's, as EC2 said last;
-    `endangered` are by instance those of them that an address of the cluster would throw off.
-    `private_ips` are by instance those of the interface that gets addresses, which is in
-    `interface_ids`; `wrong_tags` says which of its tags cannot be taken as they are. `voters`
-    are known to take part in the third vote. `item` is what all this was read from.
+    Attributes:
+        version: The version of the state item.
+        addresses: The floating IPs, by resource name.
+        nodes: The nodes that are registered or have a report, by instance ID.
+        paused_until_ms: When the pause ends; 0 if the cluster is not paused.
+        table_id: The ID under which terms are comparable; see `TABLE_ID`.
+        tombstones: The last `(incarnation, seq)` of each removed node, by instance ID.
+        votes: The quorum device's replies, by instance ID.
+        item: The state item that these values were read from, in DynamoDB's JSON.
     """
 
     version: int
     addresses: Mapping[str, AddressStatus]
-    node_names: Mapping[str, str]
-    last_reports: Mapping[str, tuple[int, int]]
+    nodes: Mapping[str, NodeStatus]
     paused_until_ms: int = 0
     table_id: str = ""
-    late: frozenset[str] = frozenset()
     tombstones: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    own_elastic_ips: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    endangered: Mapping[str, str] = field(default_factory=dict)
-    private_ips: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    wrong_tags: Mapping[str, str] = field(default_factory=dict)
-    nofailover: frozenset[str] = frozenset()
-    takes_any: frozenset[str] = frozenset()
-    interface_ids: Mapping[str, str] = field(default_factory=dict)
     votes: Mapping[str, Vote] = field(default_factory=dict)
-    voters: frozenset[str] = frozenset()
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
+
+    def node(self, instance_id: str | None) -> NodeStatus:
+        """Return the node with this instance ID, or an empty record if there is none."""
+        return self.nodes.get(instance_id or "", UNKNOWN_NODE)
 
     def get_reply(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Reply | None:
         """The answer to the claim that began with this `(incarnation, seq)`; None if it is unheard.
 
         What was said to an earlier claim, even a grant, says nothing about this one.
         """
-        address, heard = self.addresses.get(resource), self.last_reports.get(instance_id)
+        address, heard = self.addresses.get(resource), self.node(instance_id).last_report
         if address is None or heard is None or heard < claim:
             return None
         written, is_holder = address.replies.get(instance_id), address.holder == instance_id
@@ -171,12 +203,12 @@ class ClusterStatus:
 
     def interface_problem(self, instance_id: str, resource: str) -> str:
         """Why the address cannot come to the instance, as EC2 described that last; "" if it can."""
-        address, places = self.addresses.get(resource), self.private_ips.get(instance_id)
-        if address is None or places is None:
+        address, node = self.addresses.get(resource), self.node(instance_id)
+        if address is None or node.private_ips is None:
             return ""
         if address.private_ip_index == NO_PRIVATE_IP:
-            return "" if instance_id in self.takes_any else "has EC2's source/destination check on"
-        if address.private_ip_index < len(places):
+            return "" if node.source_dest_check_off else "has EC2's source/destination check on"
+        if address.private_ip_index < len(node.private_ips):
             return ""
         return f"has no private address number {address.private_ip_index}"
 
@@ -248,31 +280,26 @@ def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
 
 def read_plain_status(plain: Mapping[str, Any]) -> ClusterStatus:
     """As `read_status`, from an item of plain values."""
-    reports = plain[REPORTS]
+    addresses = {name: _address(name, raw) for name, raw in plain[ADDRESSES].items()}
+    indexes = {address.private_ip_index for address in addresses.values()}
+    nodes = {i: _read_node(raw, indexes) for i, raw in plain.get(NODES, {}).items()}
+    for instance_id, record in plain[REPORTS].items():
+        nodes[instance_id] = nodes.get(instance_id, UNKNOWN_NODE)._replace(
+            name=_text(record[NODE_NAME]),
+            last_report=_order(record),
+            is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
+            is_voter=BALLOT in record and bool(addresses),
+        )
     return ClusterStatus(
         version=_number(plain[VERSION]),
-        addresses={name: _address(name, raw) for name, raw in plain[ADDRESSES].items()},
-        node_names={instance: _text(record[NODE_NAME]) for instance, record in reports.items()},
-        last_reports={instance: _order(record) for instance, record in reports.items()},
+        addresses=addresses,
+        nodes=nodes,
         paused_until_ms=_number(plain.get(PAUSED_UNTIL, 0)),
         table_id=_text(plain.get(TABLE_ID, "")),
-        late=frozenset(i for i, record in reports.items() if record.get(DELAY, 0) > MAX_DELAY_MS),
         tombstones={i: _order(raw) for i, raw in plain.get(TOMBSTONES, {}).items()},
-        own_elastic_ips={
-            i: dict(raw.get(OWN_ELASTIC_IPS, {})) for i, raw in plain.get(NODES, {}).items()
-        },
-        endangered=_endangered(plain),
         votes={
             i: Vote(_text(v[0]), *map(_number, v[1:4])) for i, v in plain.get(VOTES, {}).items()
         },
-        voters=frozenset(i for i, raw in reports.items() if BALLOT in raw and plain[ADDRESSES]),
-        wrong_tags={i: _text(raw.get(TAG_ERRORS, "")) for i, raw in plain.get(NODES, {}).items()},
-        nofailover=frozenset(i for i, raw in plain.get(NODES, {}).items() if raw.get(NOFAILOVER)),
-        takes_any=frozenset(
-            i for i, raw in plain.get(NODES, {}).items() if raw.get(SOURCE_DEST_CHECK_OFF)
-        ),
-        private_ips={i: tuple(raw[PRIVATE_IPS]) for i, raw in plain.get(NODES, {}).items()},
-        interface_ids={i: _text(raw.get(INTERFACE, "")) for i, raw in plain.get(NODES, {}).items()},
     )
 
 
@@ -296,15 +323,19 @@ def _order(record: Mapping[str, Any]) -> tuple[int, int]:
     return _number(record[INCARNATION]), _number(record[SEQ])
 
 
-def _endangered(plain: Mapping[str, Any]) -> dict[str, str]:
-    """By instance, its own Elastic IP where an address of the cluster is to be."""
-    indexes = {raw.get(PRIVATE_IP_INDEX, 0) for raw in plain[ADDRESSES].values()}
-    return {
-        instance: own
-        for instance, raw in plain.get(NODES, {}).items()
-        for index, private_ip in enumerate(raw[PRIVATE_IPS])
-        if index in indexes and (own := raw.get(OWN_ELASTIC_IPS, {}).get(private_ip))
-    }
+def _read_node(raw: Mapping[str, Any], indexes: set[int]) -> NodeStatus:
+    """Read a registered node. `indexes` selects the private IPs that receive floating IPs."""
+    own, private_ips = raw.get(OWN_ELASTIC_IPS, {}), tuple(raw[PRIVATE_IPS])
+    endangered = [own[ip] for i, ip in enumerate(private_ips) if i in indexes and own.get(ip)]
+    return NodeStatus(
+        interface_id=_text(raw.get(INTERFACE, "")),
+        private_ips=private_ips,
+        own_elastic_ips=dict(own),
+        endangered_ip=endangered[-1] if endangered else "",
+        tag_errors=_text(raw.get(TAG_ERRORS, "")),
+        nofailover=bool(raw.get(NOFAILOVER)),
+        source_dest_check_off=bool(raw.get(SOURCE_DEST_CHECK_OFF)),
+    )
 
 
 def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:

@@ -281,13 +281,13 @@ class Operations:
                 name: _format_address(address)
                 for name, address in (status.addresses if status else {}).items()
             },
-            "node_names": dict(status.node_names) if status else {},
+            "node_names": {i: n.name for i, n in status.nodes.items() if n.name} if status else {},
             "lacks_place": {
                 name: lacks
                 for name in self._settings.resources
                 if status and (lacks := status.interface_problem(s.instance_id, name))
             },
-            "endangered": status.endangered.get(s.instance_id, "") if status else "",
+            "endangered": status.node(s.instance_id).endangered_ip if status else "",
             "links": s.links,
             "words": {name: _format_last_action(word) for name, word in s.words.items()},
             "refused_starts": self._clean_up.resources,

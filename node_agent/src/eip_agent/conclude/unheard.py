@@ -31,8 +31,7 @@ def how_it_is_here(s: Sight, resource: str, address: AddressStatus, lag_seconds:
     # The move cut this node's own way to AWS, or a person made it.
     if has_arrived(s, resource, known_at):
         return "has come to this instance"
-    known = {address.holder, *(s.status.last_reports if s.status else ())}
-    if s.instance_id not in known:
+    if address.holder != s.instance_id and s.own_node.last_report is None:
         return ""  # The control plane took this instance out, which is not that nobody answers.
     # The holder restarts its service while the control plane is away.
     if has_stayed(s, resource, address.ip, known_at, 0.0 if is_own else lag_seconds):
@@ -58,7 +57,7 @@ def why_unheard(s: Sight, resource: str) -> str:
             return "the control plane does not know this cluster yet"
         if resource not in s.status.addresses:
             return f"the control plane knows no address for resource {resource}"
-        is_known = s.instance_id in s.status.last_reports
+        is_known = s.own_node.last_report is not None
         trouble = "it has not taken in this node's claim" if is_known else UNREGISTERED
     return f"the control plane did not answer in time: {trouble}"
 

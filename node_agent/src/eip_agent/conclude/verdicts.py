@@ -109,7 +109,7 @@ def _is_outlived(s: Sight, resource: str, address: AddressStatus) -> bool:
         return s.status is not None
     if word.table_id == s.status.table_id:
         return address.term > word.term
-    return address.phase == SETTLED and s.instance_id in s.status.last_reports
+    return address.phase == SETTLED and s.own_node.last_report is not None
 
 
 def taken_away(s: Sight, resource: str) -> bool:

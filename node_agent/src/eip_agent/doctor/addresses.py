@@ -46,7 +46,7 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
         yield failure("Address", text, todo)
     for resource, address in status.addresses.items():
         ip, is_overlay = address.ip, not address.metadata_ip
-        holder = status.node_names.get(address.holder or "", address.holder) or "no node"
+        holder = status.node(address.holder).name or address.holder or "no node"
         text = f"{ip} ({resource}) is on {holder}"
         if resource in settings.resources and (lacks := status.interface_problem(here, resource)):
             text += f"; it cannot come to this instance, which {lacks}, says EC2"
@@ -57,7 +57,7 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
     if not all(address.metadata_ip for address in status.addresses.values()):
         yield from judge_network_services(settings.systemctl)
-    for text in wrong_with({"endangered": status.endangered.get(here)}, "endangered"):
+    for text in wrong_with({"endangered": status.node(here).endangered_ip}, "endangered"):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
 
 

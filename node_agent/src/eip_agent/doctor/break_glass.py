@@ -64,7 +64,7 @@ def break_glass(settings: Settings, as_json: bool) -> str:
     if known is None or is_here is False:
         why = f"{path} is missing, damaged, or not this instance's"
         raise NoAnswerError(*_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines())
-    name = known.status.node_names.get(known.instance_id, settings.node_name)
+    name = known.status.node(known.instance_id).name or settings.node_name
     view, _ = Looking(settings, lambda *_, **__: None).look(name)
     view = dataclasses.replace(view, node_name=view.node_name or name)
     links = _links(settings, view)
@@ -90,11 +90,11 @@ def _has_only_ids(known: LastKnown) -> bool:
     forms = {
         REGION.pattern: [known.region],
         NAME_PATTERN.pattern: [
-            *status.node_names.values(),
+            *(node.name for node in status.nodes.values() if node.last_report),
             *(a.holder for a in addresses if a.holder),
         ],
-        IPV4_PATTERN.pattern: list(status.private_ips.get(known.instance_id, ())),
-        f"(eni-{_ID})?": [status.interface_ids.get(known.instance_id, "")],
+        IPV4_PATTERN.pattern: list(status.node(known.instance_id).private_ips or ()),
+        f"(eni-{_ID})?": [status.node(known.instance_id).interface_id],
         f"[0-9a-fA-F.:]{{2,39}}|pl-{_ID}": [a.ip for a in addresses],
         _ALLOCATION: [a.allocation_id for a in addresses],
     }
@@ -104,8 +104,8 @@ def _has_only_ids(known: LastKnown) -> bool:
 
 def _leads_here(known: LastKnown, interfaces: tuple[Interface, ...] | None) -> bool | None:
     """Whether the file's interface is this instance's; None without the metadata service."""
-    kept = known.status.interface_ids.get(known.instance_id)
-    return None if interfaces is None else kept in (None, "", *(i.interface_id for i in interfaces))
+    kept = known.status.node(known.instance_id).interface_id
+    return None if interfaces is None else kept in ("", *(i.interface_id for i in interfaces))
 
 
 def moved(settings: Settings) -> str:
@@ -138,18 +138,18 @@ def advise(
     address = status.addresses.get(resource)
     if address is None:
         return Advice(resource, "", f"no address of {resource} was known", "")
-    holder = status.node_names.get(address.holder or "", address.holder or "no node")
+    holder = status.node(address.holder).name or address.holder or "no node"
     told = f"it was on {holder}"
     if address.ip in ips and view.roles.get(resource) == "started":
         done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"
         return Advice(resource, address.ip, done, "")
-    interface = status.interface_ids.get(here, "")
+    interface, private_ips = status.node(here).interface_id, status.node(here).private_ips or ()
     lacks = status.interface_problem(here, resource) or ("" if interface else "is not registered")
     if lacks:
         text = f"{told}; it cannot come to this instance, which {lacks}"
         return Advice(resource, address.ip, text, "")
     index = address.private_ip_index
-    private_ip = "" if index == NO_PRIVATE_IP else status.private_ips[here][index]
+    private_ip = "" if index == NO_PRIVATE_IP else private_ips[index]
     ec2 = move_command(address.allocation_id, interface, private_ip, known.region)
     runs_on = next(iter(sorted(view.running_on.get(resource, frozenset()) - {view.node_name})), "")
     about = _warning(view)

@@ -76,8 +76,8 @@ def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> li
             facts,
             elastic=elastic,
             overlay_only=bool(status.addresses) and not elastic,
-            own=status.own_elastic_ips.get(identity.instance_id, {}),
-            endangered=status.endangered.get(identity.instance_id, ""),
+            own=status.node(identity.instance_id).own_elastic_ips,
+            endangered=status.node(identity.instance_id).endangered_ip,
         )
     with contextlib.suppress(ExchangeError):  # said already
         findings.append(judge_way(dataclasses.replace(facts, interfaces=service.interfaces())))
@@ -273,23 +273,23 @@ def judge_status(
         until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
         text = f"{settings.cluster_id} is paused until {until}: no address moves by itself"
         yield warning("Pause", text, f"eip-arbiter resume {settings.cluster_id}")
-    if instance_id in status.nofailover:
+    node = status.node(instance_id)
+    if node.nofailover:
         text = f"{instance_id} is tagged eip-arbiter:nofailover: no address comes here by itself"
         yield warning("Tag nofailover", text, "take the tag off if that is not wanted any more")
-    if wrong := status.wrong_tags.get(instance_id):
-        yield warning("Tags", f"{instance_id}: {wrong}", "correct the instance's tags")
-    name = status.node_names.get(instance_id)
-    if name is None:
+    if node.tag_errors:
+        yield warning("Tags", f"{instance_id}: {node.tag_errors}", "correct the instance's tags")
+    if node.last_report is None:
         yield _unregistered(settings, instance_id, answer)
         return
-    if name != settings.node_name:
-        text = f"it knows this node as {name}, but its name is {settings.node_name}"
+    if node.name != settings.node_name:
+        text = f"it knows this node as {node.name}, but its name is {settings.node_name}"
         yield warning("Control plane", text, "restart the agent")
-    others = sorted(other for i, other in status.node_names.items() if i != instance_id)
+    others = sorted(n.name for i, n in status.nodes.items() if n.name and i != instance_id)
     if not others:
         text = "it knows no other node: nobody could take over"
         yield failure("Control plane", text, "install the agent on the other nodes")
-    yield _taken_in(status.last_reports[instance_id], answer, others)
+    yield _taken_in(node.last_report, answer, others)
 
 
 def _unregistered(settings: Settings, instance_id: str, answer: Answer) -> Finding:

@@ -49,7 +49,7 @@ class Exporter:
         """
         s = self._board.glance()
         if s.status is not None and not s.pacemaker.node_name:
-            self._node_name = s.status.node_names.get(s.instance_id, s.node_name)
+            self._node_name = s.own_node.name or s.node_name
         if self._path:
             self._writer.start()
         if self._settings.metrics_port:

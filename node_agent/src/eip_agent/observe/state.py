@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
 from syslog import LOG_WARNING
 from typing import Callable
 
-from eip_contract.state import SETTLED, ClusterStatus
+from eip_contract.state import SETTLED, UNKNOWN_NODE, ClusterStatus
 
 from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
 from eip_agent.remember.board import Board
@@ -42,16 +41,16 @@ class State:
 
     def _take(self, s: Sight, status: ClusterStatus | None, began: float) -> None:
         same = s.status is not None and status is not None and s.status.table_id == status.table_id
-        before = s.status.last_reports if s.status is not None and same else {}
-        reports = {} if status is None else status.last_reports
-        late = frozenset() if status is None else status.late
+        before = s.status.nodes if s.status is not None and same else {}
         advanced = {
             # A word that comes late, as after an outage, may be that of a node that is dead; and
             # this read, which need not be consistent, may be older than the last one.
-            instance: s.advanced_at.get(instance, NEVER if instance in late else began)
-            if before.get(instance, (0, 0)) >= order or instance in late
+            instance: s.advanced_at.get(instance, NEVER if node.is_late else began)
+            if (before.get(instance, UNKNOWN_NODE).last_report or (0, 0)) >= node.last_report
+            or node.is_late
             else began
-            for instance, order in reports.items()
+            for instance, node in (status.nodes if status else {}).items()
+            if node.last_report
         }
         for address in () if status is None else status.addresses.values():
             old = s.address(address.resource)
@@ -62,14 +61,14 @@ class State:
                     "The control plane says who holds the address",
                     resource=address.resource,
                     address=address.ip,
-                    holder=status.node_names.get(holder, holder) if status else holder,
+                    holder=(status.node(holder).name or holder) if status else holder,
                     term=address.term,
                 )
         self._board.know(
             status=status,
             status_at=began,
             advanced_at=advanced,
-            unregistered_since=self._unregistered_since(s, reports, began),
+            unregistered_since=self._unregistered_since(s, status, began),
         )
         is_news = self._board.glance().orders.keys() != s.orders.keys()
         if is_news:
@@ -79,10 +78,10 @@ class State:
         self._renew_words()
 
     def _unregistered_since(
-        self, s: Sight, reports: Mapping[str, tuple[int, int]], began: float
+        self, s: Sight, status: ClusterStatus | None, began: float
     ) -> float | None:
         """Since when the state does not have this instance; told once that is no delay any more."""
-        if s.instance_id in reports:
+        if status and status.node(s.instance_id).last_report:
             self._unregistered_told = False
             return None
         since = began if s.unregistered_since is None else s.unregistered_since
@@ -106,7 +105,7 @@ class State:
             address = s.address(resource)
             if s.status is None or address is None or address.holder != s.instance_id:
                 continue
-            table_id, seen = s.status.table_id, s.status.last_reports.get(s.instance_id, (0, 0))
+            table_id, seen = s.status.table_id, s.own_node.last_report or (0, 0)
             # A read may be older than the last one: nothing from before the start renews its word.
             counts = word.state == "started" and s.status_at > word.at and seen >= word.claim
             came = address.phase == SETTLED and not word.public_ip and address.metadata_ip

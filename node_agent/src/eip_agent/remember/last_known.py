@@ -70,7 +70,8 @@ class Keeper:
         s = self._board.sight()
         if s.status is None or s.status_at == NEVER:
             return _LOOK_SECONDS
-        told = s.status.addresses, s.status.node_names, s.status.interface_ids, s.status.private_ips
+        nodes = {i: (n.name, n.interface_id, n.private_ips) for i, n in s.status.nodes.items()}
+        told = s.status.addresses, nodes
         if told == self._kept and s.status_at - self._kept_at < _KEEP_SECONDS:
             return _LOOK_SECONDS
         raw = {

@@ -9,7 +9,7 @@ from typing import Any
 
 from eip_contract.reply import Reply
 from eip_contract.report import ReasonCode
-from eip_contract.state import AddressStatus, ClusterStatus
+from eip_contract.state import UNKNOWN_NODE, AddressStatus, ClusterStatus, NodeStatus
 from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import Ballot
 
@@ -220,7 +220,12 @@ class Sight:
         holder = self.holder_name(address) or "no node"
         return answer.format_message(address.ip, holder)
 
+    @property
+    def own_node(self) -> NodeStatus:
+        """This node's record in the last state that was read; empty if there is none."""
+        return self.status.node(self.instance_id) if self.status else UNKNOWN_NODE
+
     def holder_name(self, address: AddressStatus) -> str:
         """The holder's node name where the control plane knows it, else its instance id."""
         holder = address.holder or ""
-        return holder if self.status is None else self.status.node_names.get(holder, holder)
+        return holder if self.status is None else self.status.node(holder).name or holder

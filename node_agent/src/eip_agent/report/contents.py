@@ -131,7 +131,7 @@ def is_unheard(s: Sight, report: NodeReport, taken_at: float) -> bool:
 
     One of an instance that the state does not have never comes there.
     """
-    known = s.status.last_reports.get(s.instance_id) if s.status else None
+    known = s.own_node.last_report
     was_read = s.status_at > taken_at + DELIVERY_SECONDS
     return known is not None and was_read and known < (report.incarnation, report.seq)
 

@@ -70,8 +70,8 @@ class Reporter:
         plane takes in only what is newer than it has, so that this node would not be heard; nor
         would one that it has forgotten meanwhile.
         """
-        reports = {**s.status.tombstones, **s.status.last_reports} if s.status else {}
-        known = reports.get(s.instance_id, (0, 0))
+        tombstones = s.status.tombstones if s.status else {}
+        known = s.own_node.last_report or tombstones.get(s.instance_id, (0, 0))
         if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
             return False
         # An agent that restarts within a second finds its own last life there.

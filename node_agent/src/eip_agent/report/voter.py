@@ -46,7 +46,7 @@ class Lease:
         if ring != ballot.ring:
             ballot = Ballot(ring, ring if whole else ballot.last_full_ring)
             self._ring_at, self._until = s.now, NEVER
-        heard = status.last_reports.get(s.instance_id, (0, 0)) if status else (0, 0)
+        heard = s.own_node.last_report or (0, 0)
         if heard >= self._awaited:
             self._heard, self._heard_at = self._awaited, self._awaited_at
             self._awaited = next_report
@@ -111,8 +111,8 @@ class Voter:
         word = lease.word
         if whole:
             # It decides nothing now, but lets Corosync's own tools show whether it is there.
-            is_known = s.status and s.instance_id in s.status.voters and not s.publish_trouble
-            casts = nodes < _TWO or bool(is_known and is_heard(s, self._settings))
+            is_known = s.own_node.is_voter and not s.publish_trouble
+            casts = nodes < _TWO or (is_known and is_heard(s, self._settings))
         if word != OPEN:
             device.poll(casts=casts)
         # Only now: the arbiter takes a new ballot for the end of the old vote.
