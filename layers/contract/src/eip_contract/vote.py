@@ -55,8 +55,5 @@ class Vote(NamedTuple):
 
     def is_for_ballot(self, ballot: Ballot | None) -> bool:
         """Whether it answers what the node asks now."""
-        return (
-            ballot is not None
-            and self.ring == ballot.ring
-            and self.votes_returned == ballot.votes_returned
-        )
+        requested = (ballot.ring, ballot.votes_returned) if ballot else None
+        return requested == (self.ring, self.votes_returned)
