@@ -143,7 +143,7 @@ def test_an_address_that_is_tagged_for_another_cluster_leaves(
     watch = watch_of(overlaid, routing)
     watch.run()
     ec2.create_tags(Resources=list(tables), Tags=[{"Key": DECLARED, "Value": "another"}])
-    everything = routing.arbiter.floating_ips.surveyed()  # type: ignore[attr-defined]
+    everything = routing.arbiter.floating_ips.scan_tags()  # type: ignore[attr-defined]
     monkeypatch.setattr(watch.ec2, "scan_tags", lambda: everything)
     watch.run()
     assert overlaid.snapshot.addresses == {}
@@ -263,7 +263,7 @@ def test_a_route_that_is_gone_is_not_made_where_the_time_is_over(
     ec2.delete_route(RouteTableId=gone, DestinationCidrBlock=f"{VIP}/32")
     had_time = iter([True])  # for the first call of each table, and not for another one
     monkeypatch.setattr(
-        "eip_arbiter.aws.routes.Ec2Routes._has_time", lambda *_: next(had_time, False)
+        "eip_arbiter.aws.routes.RouteProvider._has_time", lambda *_: next(had_time, False)
     )
     fail_over(routing, overlaid)
     assert overlaid.world.leads_to("eip") == {gone: "", **dict.fromkeys(others, "n2")}
