@@ -53,7 +53,7 @@ def span(seconds: float) -> str:
     return f"{int(seconds // size)} {unit}"
 
 
-def clusters(answer: Mapping[str, Any]) -> RenderableRun:
+def clusters(answer: Mapping[str, Any]) -> RenderableType:
     """`list`: a row for each address, in the arbiter's order, which has the worst first."""
     table = _table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for cluster in answer["clusters"]:
@@ -65,7 +65,7 @@ def clusters(answer: Mapping[str, Any]) -> RenderableRun:
     return Group(*problems([each for each in found if not each["cause"]]), table, *more)
 
 
-def status(answer: Mapping[str, Any]) -> RenderableRun:
+def status(answer: Mapping[str, Any]) -> RenderableType:
     """`status`: the problems first, then where each address is, then each node's last report."""
     addresses = _table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for address in answer["addresses"]:
@@ -115,7 +115,7 @@ def _node(node: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def history(answer: Mapping[str, Any]) -> RenderableRun:
+def history(answer: Mapping[str, Any]) -> RenderableType:
     """`history`: newest first."""
     table = _table("TIME", "RESOURCE", "TERM", "RULE", "WHAT AND WHY")
     for line in answer["lines"]:
@@ -129,7 +129,7 @@ def history(answer: Mapping[str, Any]) -> RenderableRun:
     return table
 
 
-def checks(answer: Mapping[str, Any]) -> RenderableRun:
+def checks(answer: Mapping[str, Any]) -> RenderableType:
     """`doctor`: the problems, then what else was checked."""
     table = _table("RESULT", "CHECK", "FINDING")
     for check in answer["checks"][len(answer["problems"]) :]:
@@ -139,7 +139,7 @@ def checks(answer: Mapping[str, Any]) -> RenderableRun:
     return Group(*first, table)
 
 
-def plan(answer: Mapping[str, Any]) -> RenderableRun:
+def plan(answer: Mapping[str, Any]) -> RenderableType:
     """`plan`: where each address would go, and what speaks against it."""
     table = _table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
     for address in answer["addresses"]:
