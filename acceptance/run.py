@@ -188,9 +188,9 @@ class Run:
         Raises:
             AcceptanceError: It was refused, it came to nothing, or its outcome is not known.
         """
-        answer: dict[str, Any] = self.invoke("Api", {"verb": verb, "cluster": CLUSTER, **fields})
+        answer: dict[str, Any] = self.invoke("Api", {"action": verb, "cluster": CLUSTER, **fields})
         if answer["outcome"] in {"refused", "ended", "unknown"}:
-            raise AcceptanceError(f"{verb}: {answer['sentence']}")
+            raise AcceptanceError(f"{verb}: {answer['message']}")
         return answer
 
     def tables(self) -> list[str]:
@@ -201,7 +201,7 @@ class Run:
     def holder(self) -> tuple[str, str]:
         """The node that has the Elastic IP, and the other one; n1 first where neither has it."""
         try:
-            holder = addresses_in(self.operate("status"))[RESOURCE]["holder"]
+            holder = addresses_in(self.operate("status"))[RESOURCE]["active_node"]
         except (AcceptanceError, KeyError):
             holder = None
         return ("n2", "n1") if holder == "n2" else ("n1", "n2")
@@ -211,7 +211,7 @@ class Run:
         try:
             answer = self.operate("doctor")
             if answer["outcome"] != "ok":
-                return str(answer["sentence"])
+                return str(answer["message"])
             return "" if self._runs_on_one_of_both() else "The service has not started yet."
         except AcceptanceError as error:
             return str(error)
@@ -289,7 +289,7 @@ def serves(status: Mapping[str, Any], node: str) -> bool:
     told = {one["node"]: one.get("resources", {}) for one in status.get("nodes", [])}
     return all(
         name in found
-        and (found[name]["holder"], found[name]["phase"]) == (node, "settled")
+        and (found[name]["active_node"], found[name]["phase"]) == (node, "settled")
         and told.get(node, {}).get(name) == "started"
         for name in RESOURCES
     )

@@ -106,7 +106,7 @@ def _serve(site: Site, port: int) -> int:
         "one node runs the resource and holds its address",
     )
     # The first thing that is typed may be an order, which is refused until the other node is ready.
-    ask = {"verb": "doctor", "cluster": CLUSTER_ID}
+    ask = {"action": "doctor", "cluster": CLUSTER_ID}
     site.cluster.wait_until(
         lambda: (site.aws.invoke("Api", ask).result or {}).get("outcome") == "ok",
         "the control plane finds nothing wrong",

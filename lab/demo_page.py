@@ -120,7 +120,7 @@ def question(action: Action, visit: Visit) -> str:
 
 def answer(result: Any, visit: Visit) -> str:
     """The answer of the called function: what CloudWatch shows as it is, below its sentence."""
-    said = result.get("sentence") if isinstance(result, dict) else None
+    said = result.get("message") if isinstance(result, dict) else None
     shown = html.escape(json.dumps(result, indent=2))
     heading = f"<h1>{html.escape(str(said or ''))}</h1>"
     back = f'<div class="choice">{_back("Back", visit)}</div>'

@@ -88,7 +88,7 @@ def status_of(aws: EmbeddedAws) -> dict[str, Any]:
     """
     answer: dict[str, Any] = {}
     for _ in range(_STATUS_TRIES):
-        answer = aws.invoke("Api", {"verb": "status", "cluster": CLUSTER_ID}).result or {}
+        answer = aws.invoke("Api", {"action": "status", "cluster": CLUSTER_ID}).result or {}
         if "addresses" in answer:
             return answer
         time.sleep(_STATUS_PAUSE_SECONDS)
@@ -97,10 +97,10 @@ def status_of(aws: EmbeddedAws) -> dict[str, Any]:
 
 def fail_over(aws: EmbeddedAws, target: str) -> str:
     """Orders a failover and waits for its end; gives what went wrong, if anything did."""
-    order = {"verb": "failover", "cluster": CLUSTER_ID, "target": target}
+    order = {"action": "failover", "cluster": CLUSTER_ID, "target": target}
     while (answer := aws.invoke("Api", order).result or {}).get("outcome") == "accepted":
-        order["request_id"] = answer["order"]
-    return "" if answer.get("outcome") == "moved" else str(answer.get("sentence", answer))
+        order["request_id"] = answer["request"]
+    return "" if answer.get("outcome") == "moved" else str(answer.get("message", answer))
 
 
 def agent_settings(aws: EmbeddedAws, node: str, **more: str) -> str:

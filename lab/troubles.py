@@ -87,7 +87,7 @@ class OnCall:
                 for event in list(self._events)
                 if event["detail-type"] == detail_type and fields.items() <= event["detail"].items()
                 for mail in self._mails
-                if mail.subject and event["detail"]["sentence"].startswith(mail.subject)
+                if mail.subject and event["detail"]["message"].startswith(mail.subject)
             ]
 
         self.until(find_emails, f"an email for {detail_type} {fields}")
@@ -184,13 +184,15 @@ def order_not_followed(it: OnCall) -> None:
     ordered = pasted(it.site.aws, *order, "--no-wait")
     if ordered.returncode:
         raise ClusterError(f"the switchover was not accepted: {ordered.stderr}")
-    while (status := status_of(it.site.aws))["addresses"][0]["order"]:
+    while (status := status_of(it.site.aws))["addresses"][0]["request"]:
         if [problem["kind"] for problem in status["problems"]] != ["failover-pending"]:
-            raise ClusterError(f"a waiting switchover is told as: {status['needs']}")
+            raise ClusterError(f"a waiting switchover is told as: {status['problems']}")
         if not it.arrived:
-            it.arrives("`list`", status["problems"][0]["sentence"])
+            it.arrives("`list`", status["problems"][0]["message"])
         time.sleep(1.0)
-    lines = it.site.aws.invoke("Api", {"verb": "history", "cluster": CLUSTER_ID}).result["lines"]
+    lines = it.site.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result[
+        "entries"
+    ]
     ended = next(line["facts"] for line in lines if "ended_request_id" in line["facts"])
     it.arrives("`switchover`", ended["reason"])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))

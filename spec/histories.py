@@ -19,7 +19,7 @@ NOBODY = "nobody"
 EVERY_RESOURCE = "*"
 TAKEN_OUT, RENAMED, ADDED = "taken_out", "renamed", "added"
 """What EC2's tags changed, in place of a rule."""
-BY_HAND = "move"
+BY_HAND = "move-ip"
 
 _GOING = ("shutting-down", "stopping", "stopped", "terminated")
 _RUNS = ("started", "starting")
@@ -159,7 +159,7 @@ def _parsed(text: str) -> list[Mapping[str, Any]]:
     if isinstance(whole, dict):
         whole = [
             {"cluster": whole.get("cluster", ""), **line}
-            for line in _all_objects(whole.get("lines", [whole]))
+            for line in _all_objects(whole.get("entries", [whole]))
         ]
     return _all_objects(whole)
 
@@ -188,7 +188,7 @@ def _line(number: int, raw: Mapping[str, Any]) -> Line:
     try:
         at = raw["at"] if "at" in raw else raw["at_ms"]
         at_ms = at if isinstance(at, int) else int(1000 * datetime.fromisoformat(at).timestamp())
-        sentence, rule = str(raw["sentence"]), str(raw.get("rule", ""))
+        sentence, rule = str(raw["message"]), str(raw.get("rule", ""))
         resource, term, kind = str(raw["resource"]), int(raw["term"]), str(raw["kind"])
         version = int(raw.get("version", 0))
         facts = dict(raw["facts"]) if rule and "facts" in raw else None
@@ -231,7 +231,7 @@ def _read_facts(rule: str, facts: Mapping[str, Any], at_ms: int) -> dict[str, st
         says = {"order": facts["ended_request_id"], "whom": is_completed and facts["node"]}
     if rule == "pause":
         says["minutes"] = str(math.ceil((int(facts["until_ms"]) - at_ms) / 60_000))
-    if rule == "forget":
+    if rule == "remove-node":
         return {}  # The specification does not have this step, or the node that it names.
     return {name: value for name, value in says.items() if value}
 

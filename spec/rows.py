@@ -97,7 +97,7 @@ class _Section:
         order = self.orders[says["order"]] if "order" in says and not follows else UNSAID
         if line.rule == "R050":
             whom = 0
-        if line.rule == "R020" and line.kind == "note":
+        if line.rule == "R020" and line.kind == "update":
             who = 0
         may = _FOLLOW_GROUP * follows
         may |= _END_PAUSE * (line.at_ms + CLOCKS_MS >= self.paused_until_ms)
@@ -201,7 +201,7 @@ def stale_reports(lines: Sequence[Line]) -> dict[int, frozenset[str]]:
 def grants_of_group(lines: Sequence[Line]) -> set[int]:
     """The numbers of the grants by another address's order: a group has one for all of them."""
     about = [line for line in lines if "order" in line.says]
-    written = {(n.cluster, n.says["order"]): n.resource for n in about if n.kind == "note"}
+    written = {(n.cluster, n.says["order"]): n.resource for n in about if n.kind == "update"}
     return {
         n.number
         for n in about

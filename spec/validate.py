@@ -94,14 +94,14 @@ def _misformed(lines: Sequence[Line]) -> Iterable[tuple[Line, str]]:
         reason_of = line.says.get("reason_of", line.rule)
         if reason_of != line.rule:
             yield line, f"its sentence has the reason of {reason_of}"
-        expected = {"R072": "note", "R999": "note", "R031": "note"}
+        expected = {"R072": "update", "R999": "update", "R031": "update"}
         kind = expected.get(line.rule, "grant")
         if re.fullmatch(r"R\d+", line.rule) or line.rule == BY_HAND:
             if line.rule not in (*RULES, BY_HAND):
                 yield line, "no such rule moves an address or leaves a line"
-            elif line.kind != kind and (line.rule, line.kind) != ("R020", "note"):
+            elif line.kind != kind and (line.rule, line.kind) != ("R020", "update"):
                 yield line, f"{line.rule} leaves a {kind}, not a {line.kind}"
-        elif line.kind != "note":
+        elif line.kind != "update":
             yield line, "a grant has a rule"
 
 
@@ -146,7 +146,8 @@ class _Tool:
 
     def _number(self, row: Row) -> list[int]:
         words = [0, *row.words, *[0] * (self._nodes - len(row.words))]
-        rule = self._numbers[row.rule]
+        # A name in Promela cannot contain a hyphen.
+        rule = self._numbers["move" if row.rule == "move-ip" else row.rule]
         return [rule, row.term, row.who, row.whom, row.order, row.may, *words]
 
 

@@ -169,7 +169,7 @@ def failures_in(crm_mon: str) -> list[str]:
 
 def _granted(run: Run, term: int) -> float | None:
     """When the Elastic IP's first term after this one began, by the arbiter's clock."""
-    lines: list[dict[str, Any]] = run.operate("history")["lines"]
+    lines: list[dict[str, Any]] = run.operate("history")["entries"]
     later = [line for line in lines if line["resource"] == RESOURCE and line["term"] > term]
     told = [datetime.fromisoformat(line["at"]).timestamp() for line in later]
     return min(told) if told else None

@@ -128,7 +128,7 @@ def doctor(run: Run) -> list[Row]:
         raise NeedsError("boot")
     trouble, helped = run.get_well(run.pace.ready + (0 if has_booted else run.pace.boot))
     if not trouble:
-        return [Row("doctor", run.operate("doctor")["sentence"], "as expected")]
+        return [Row("doctor", run.operate("doctor")["message"], "as expected")]
     if still := run.trouble():
         return [failed("doctor", f"{still} The run {helped}, in vain.")]
     return [Row("doctor", f"{trouble} Healthy after the run {helped}.", "otherwise")]

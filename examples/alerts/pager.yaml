@@ -65,7 +65,7 @@ Resources:
               - >-
                 {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
                 "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "critical",
-                "custom_details": {"why": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
+                "custom_details": {"details": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
@@ -91,7 +91,7 @@ Resources:
               - >-
                 {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
                 "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "warning",
-                "custom_details": {"why": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
+                "custom_details": {"details": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 

@@ -65,7 +65,7 @@ class Lab:
 
     def verb(self, verb: str, **request: object) -> dict[str, Any]:
         """What an operator's verb answers."""
-        asked = {"verb": verb, "cluster": CLUSTER_ID, **request}
+        asked = {"action": verb, "cluster": CLUSTER_ID, **request}
         answer: dict[str, Any] = self.aws.invoke("Api", asked).result
         return answer
 
@@ -131,7 +131,7 @@ def wait_whole(lab: Lab) -> str:
         holder = lab.holder()
         if holder and lab.serves(holder):
             answer = lab.verb("doctor")
-            said = str(answer["sentence"])
+            said = str(answer["message"])
             if answer["outcome"] == "ok":
                 return holder
         else:
@@ -217,10 +217,10 @@ def ask(lab: Lab, holder: str, up: list[str]) -> Promise:
         serves=lab.serves(holder),
         not_ready=int(looked["not_ready"]),
         to=planned["to"],
-        why_not=tuple(planned["why_not"]),
-        plan=planned["sentence"],
+        why_not=tuple(planned["reasons"]),
+        plan=planned["message"],
         well=doctor["outcome"] == "ok",
-        doctor=doctor["sentence"],
+        doctor=doctor["message"],
         asked=up[0] if up else "",
         failover=_worst(levels, f"Failover of {lab.kind.resource}"),
         failures=tuple(check for check, level in levels.items() if level == "failure"),

@@ -196,10 +196,10 @@ class Look:
             return f"{' and '.join(sorted(mute))} has no way to AWS yet"
         status = status_of(self._lab.aws)
         for address in status["addresses"]:
-            told = Told(address["holder"] or "", int(address["term"]), address["phase"])
+            told = Told(address["active_node"] or "", int(address["term"]), address["phase"])
             self.told[address["resource"]] = told
         for address in status["addresses"]:
-            if address["split_brain"] or address["order"] or address["phase"] != "settled":
+            if address["split_brain"] or address["request"] or address["phase"] != "settled":
                 return f"the table says {address}"
         for node in status["nodes"]:
             if node["node"] in dead:

@@ -84,9 +84,9 @@ class Recorder:
 
     def lines(self, resource: str, since: float) -> tuple[Line, ...]:
         """The arbiter's history of an address, oldest first."""
-        payload = {"verb": "history", "cluster": CLUSTER_ID, "limit": _MOST_LINES}
+        payload = {"action": "history", "cluster": CLUSTER_ID, "limit": _MOST_LINES}
         answer = self._lab.aws.invoke("Api", payload).result
-        lines = [_line(line) for line in answer["lines"] if line["resource"] in (resource, "*")]
+        lines = [_line(line) for line in answer["entries"] if line["resource"] in (resource, "*")]
         return tuple(line for line in reversed(lines) if line.at >= since)
 
     def export(self) -> str:
@@ -180,4 +180,4 @@ def _line(line: dict[str, Any]) -> Line:
     wall = datetime.fromisoformat(line["at"]).timestamp()
     at = time.monotonic() - (time.time() - wall)
     node = line["facts"].get("node", "")
-    return Line(at, line["kind"], int(line["term"]), line["rule"], line["sentence"], node)
+    return Line(at, line["kind"], int(line["term"]), line["rule"], line["message"], node)

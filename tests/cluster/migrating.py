@@ -127,7 +127,7 @@ class Migration:
         aws, cluster = self.place.aws, self.place.cluster
 
         def is_well() -> bool:
-            answer = aws.invoke("Api", {"verb": "doctor", "cluster": "web"}).result
+            answer = aws.invoke("Api", {"action": "doctor", "cluster": "web"}).result
             statuses = (self.type_on(node, "eip-agent", "doctor")[0] for node in cluster.nodes)
             return isinstance(answer, dict) and answer["outcome"] == "ok" and not any(statuses)
 

@@ -80,14 +80,14 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
     moves, since = len(aws.journal.moves()), site.running_since(standby)
     aws.faults.clear()
     cluster.wait_until(
-        lambda: scenes.status()["addresses"][0]["holder"] == standby, "the arbiter agrees", 60
+        lambda: scenes.status()["addresses"][0]["active_node"] == standby, "the arbiter agrees", 60
     )
     assert {move.to_instance for move in aws.journal.moves()[moves:]} <= {
         place.world.nodes[standby].instance_id
     }, "nothing moves back"
-    history = aws.invoke("Api", {"verb": "history", "cluster": "web"}).result
-    last = next(line for line in history["lines"] if line["resource"] == "eip")
-    assert "it is there already" in last["sentence"], history
+    history = aws.invoke("Api", {"action": "history", "cluster": "web"}).result
+    last = next(line for line in history["entries"] if line["resource"] == "eip")
+    assert "it is there already" in last["message"], history
     time.sleep(MONITOR_SECONDS + 2)
     log = site.agent_log(standby).read_text()
     assert site.running_since(standby) == since, f"its service was disturbed:\n{log}"

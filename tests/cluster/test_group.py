@@ -60,7 +60,7 @@ def test_an_order_for_one_of_them_in_a_split_brain_moves_both(place: Place) -> N
             lambda: any(a["split_brain"] for a in status_of(place.aws)["addresses"]), "split-brain"
         )
         assert place.world.holder("eip") == place.world.holder("vip") == active
-        order = {"verb": "failover", "cluster": CLUSTER_ID, "target": standby, "force": True}
+        order = {"action": "failover", "cluster": CLUSTER_ID, "target": standby, "force": True}
         answer = place.aws.invoke("Api", {**order, "resource": "vip"}).result
         assert answer["outcome"] in ("accepted", "moved"), answer
         await_both_on(place, standby)

@@ -68,7 +68,7 @@ class Overlaid:
 
         def so() -> bool:
             address = self.address()
-            settled = (address["holder"], address["phase"]) == (node, "settled")
+            settled = (address["active_node"], address["phase"]) == (node, "settled")
             return settled and self.answered() == {node}
 
         self.cluster.wait_until(so, f"all clients reach {node}, and the arbiter says so", seconds)

@@ -49,7 +49,7 @@ def place() -> Iterator[Place]:
 
 def asked(place: Place, verb: str, **request: str) -> dict[str, Any]:
     answer: dict[str, Any] = place.aws.invoke(
-        "Api", {"verb": verb, "cluster": CLUSTER_ID, **request}
+        "Api", {"action": verb, "cluster": CLUSTER_ID, **request}
     ).result
     return answer
 
@@ -106,18 +106,18 @@ def test_what_pacemaker_would_not_do_is_told_within_seconds_and_no_longer(
     assert asked(place, "plan", node=holder)["addresses"][0]["to"] == standby
     take(place.cluster, standby)
     place.cluster.wait_until(
-        lambda: why in asked(place, "doctor")["sentence"], f"doctor tells of {trial}", SECONDS
+        lambda: why in asked(place, "doctor")["message"], f"doctor tells of {trial}", SECONDS
     )
     assert asked(place, "doctor")["outcome"] == "problems"
     assert not_ready(place) == 1
     (planned,) = asked(place, "plan", node=holder)["addresses"]
-    assert any(why in reason for reason in planned["why_not"]), planned
+    assert any(why in reason for reason in planned["reasons"]), planned
     if trial != "a failed member of the group":
         assert planned["pacemaker"][standby] == ""
-        assert "nobody would serve" in planned["sentence"]
+        assert "nobody would serve" in planned["message"]
     give(place.cluster, standby)
     with suppress(ClusterError):  # the next line says what the doctor still finds
         place.cluster.wait_until(lambda: asked(place, "doctor")["outcome"] == "ok", trial, SECONDS)
-    assert (found := asked(place, "doctor"))["outcome"] == "ok", found["sentence"]
+    assert (found := asked(place, "doctor"))["outcome"] == "ok", found["message"]
     assert not_ready(place) == 0
     assert place.world.holder() == holder

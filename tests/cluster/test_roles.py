@@ -45,9 +45,9 @@ def place() -> Iterator[Place]:
 def history(place: Place) -> Iterator[None]:
     """Prints the arbiter's history, which pytest shows if the test has failed."""
     yield
-    answer = place.aws.invoke("Api", {"verb": "history", "cluster": CLUSTER_ID}).result or {}
-    for line in reversed(answer.get("lines", [])):
-        print(line["at"], line["sentence"])  # noqa: T201
+    answer = place.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result or {}
+    for line in reversed(answer.get("entries", [])):
+        print(line["at"], line["message"])  # noqa: T201
 
 
 def roles(cluster: RealCluster, node: str) -> set[str]:
@@ -144,7 +144,7 @@ def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Pla
 
 def test_a_switchover_takes_the_group_along(place: Place) -> None:
     holder, peer = serving(place)
-    order = {"verb": "switchover", "cluster": CLUSTER_ID, "holder": holder, "target": peer}
+    order = {"action": "switchover", "cluster": CLUSTER_ID, "active_node": holder, "target": peer}
     answer = place.aws.invoke("Api", {**order, "resource": "eip"}).result
     assert answer["outcome"] in ("accepted", "moved"), answer
     await_all_on(place, peer)
@@ -155,7 +155,7 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     holder, peer = serving(place)
     pair = place.cluster.pcs("n1", "constraint", "colocation", "config", "--full")
     place.cluster.pcs("n1", "constraint", "delete", pair.rpartition("id:")[2].strip(" ()\n"))
-    order = {"verb": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
+    order = {"action": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
     log = place.cluster.node(holder).disk / "var/log/pacemaker/pacemaker.log"
     operations = PacemakerLogs({holder: log})
     operations.news("db")
@@ -185,7 +185,7 @@ def await_no_order(place: Place) -> None:
     def done() -> bool:
         left = place.cluster.pcs("n1", "constraint", "location")
         addresses = status_of(place.aws)["addresses"]
-        return not any(a["order"] for a in addresses) and "cli-" not in left
+        return not any(a["request"] for a in addresses) and "cli-" not in left
 
     place.cluster.wait_until(done, "no order, and no constraint of one", SECONDS)
 

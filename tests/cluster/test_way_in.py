@@ -95,7 +95,7 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
     for name in migration.nodes:
         status, answer = typed(aws, "leave", "web", "--yes")
         assert status == 3
-        assert f"{name}: sudo eip-agent setup --leave" in answer["sentence"] or name == active
+        assert f"{name}: sudo eip-agent setup --leave" in answer["message"] or name == active
         to = [runs] * (runs == "nothing")
         status, said = migration.type_on(name, "eip-agent", "setup", "--leave", *to, "--yes")
         assert status == 0, said

@@ -177,9 +177,9 @@ def aws(made: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Emulat
 
 def status(aws: Emulator, function: str) -> str:
     """What the deployed function says of a cluster that it does not know."""
-    payload = json.dumps({"verb": "status", "cluster": "web"}).encode()
+    payload = json.dumps({"action": "status", "cluster": "web"}).encode()
     answer = aws.client("lambda").invoke(FunctionName=function, Payload=payload)
-    return str(json.loads(answer["Payload"].read())["sentence"])
+    return str(json.loads(answer["Payload"].read())["message"])
 
 
 @pytest.fixture(scope="module")

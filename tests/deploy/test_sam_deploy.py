@@ -36,7 +36,7 @@ def one(aws: Emulator) -> Emulator:
     assert done.returncode == 0, done.stdout + done.stderr
     store = DynamoDbStore(aws.client("dynamodb"), aws.outputs("one")["TableName"])
     store.register("web", node(1, None), (address(),))
-    assert operate(aws, "one", verb="pause", cluster="web", minutes=60)["outcome"] == "paused"
+    assert operate(aws, "one", action="pause", cluster="web", minutes=60)["outcome"] == "paused"
     return aws
 
 
@@ -113,9 +113,10 @@ def test_a_second_stack_in_the_account_is_another_world(one: Emulator) -> None:
     layers = {name.rpartition(":")[0] for name in first if ":layer:" in name}
     assert layers.isdisjoint({name.rpartition(":")[0] for name in second if ":layer:" in name})
     assert (
-        "no cluster 'web' is known" in operate(one, "two", verb="status", cluster="web")["sentence"]
+        "no cluster 'web' is known"
+        in operate(one, "two", action="status", cluster="web")["message"]
     )
-    assert operate(one, "one", verb="status", cluster="web")["paused_until_ms"]
+    assert operate(one, "one", action="status", cluster="web")["paused_until_ms"]
 
 
 def test_a_newer_version_updates_in_place_and_replaces_nothing_that_holds_data(
@@ -135,7 +136,7 @@ def test_a_newer_version_updates_in_place_and_replaces_nothing_that_holds_data(
     assert drift_seconds(one, "two") == dict.fromkeys(FUNCTIONS, "15"), "the other one's stay"
     groups = one.client("logs").describe_log_groups(logGroupNamePrefix="/aws/lambda/one-")
     assert {group["retentionInDays"] for group in groups["logGroups"]} == {7}
-    assert operate(one, "one", verb="status", cluster="web")["paused_until_ms"], (
+    assert operate(one, "one", action="status", cluster="web")["paused_until_ms"], (
         "the state is there"
     )
 
@@ -186,7 +187,7 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
     assert one.stack("one")["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE"
     assert one.resources("one") == before
     assert drift_seconds(one, "one") == dict.fromkeys(FUNCTIONS, "40")
-    assert operate(one, "one", verb="resume", cluster="web")["outcome"] == "resumed"
+    assert operate(one, "one", action="resume", cluster="web")["outcome"] == "resumed"
     assert one.deploy("one", DriftSeconds="30").returncode == 0, "and it can be updated again"
 
 

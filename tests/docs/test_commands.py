@@ -161,7 +161,7 @@ def test_the_payload_that_is_named_is_one_that_operate_takes() -> None:
     files = re.findall(r"--event-file (\S+)", (ROOT / "docs/operate.md").read_text())
     assert files
     for name in files:
-        assert "verb" in json.loads((ROOT / name).read_text())
+        assert "action" in json.loads((ROOT / name).read_text())
 
 
 def links(page: Path) -> list[str]:

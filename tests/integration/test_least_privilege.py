@@ -100,7 +100,7 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
     cluster.say(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
     aws.invoke("Dashboard", {"cluster": cluster.id})
-    assert aws.invoke("Api", {"verb": "list"}).result["outcome"] == "ok"
+    assert aws.invoke("Api", {"action": "list"}).result["outcome"] == "ok"
     for verb, request in (
         ("status", {}),
         ("history", {}),
@@ -116,7 +116,7 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
     cluster.say(cluster.runs("n2"))
     # A planned stop there, a move by hand, and a start here.
     cluster.say(cluster.report("n2", cause="release"))
-    assert cluster.operate("move", target="n1")["outcome"] == "moved"
+    assert cluster.operate("move-ip", target="n1")["outcome"] == "moved"
     cluster.say(cluster.claims("n1", lost=()))
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)

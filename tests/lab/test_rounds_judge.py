@@ -48,7 +48,7 @@ def told(version: int, term: int, node: str, rule: str = "R070") -> dict[str, An
         f"{rule}: {node} gets 203.0.113.1 (eip) under term {term}: n1 stopped reporting (3 s)"
     )
     at_ms = 1000 * version
-    line = {"kind": "grant", "resource": "eip", "term": term, "sentence": sentence}
+    line = {"kind": "grant", "resource": "eip", "term": term, "message": sentence}
     return {**line, "version": version, "at_ms": at_ms, "cluster": "lab"}
 
 

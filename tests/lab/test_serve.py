@@ -48,7 +48,7 @@ def ask(
 
 def order(server: WidgetServer) -> dict[str, str]:
     arn = server.aws.functions.get("Api").spec.arn
-    return {"endpoint": arn, "payload": '{"verb": "status", "cluster": "web"}'}
+    return {"endpoint": arn, "payload": '{"action": "status", "cluster": "web"}'}
 
 
 def test_shows_the_widget_and_nothing_else(server: WidgetServer) -> None:

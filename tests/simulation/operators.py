@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from simulation.invocation import Invocation
     from simulation.watch import Watch
 
-DONE = ("moved", "accepted", "cancelled", "paused", "resumed")
+DONE = ("moved", "accepted", "canceled", "paused", "resumed")
 
 
 def answer_is_true(
     _watch: Watch, payload: dict[str, Any], answer: Any, invocation: Invocation
 ) -> str | None:
     """Refused: the state is as it was. Done: the history has it, with its author."""
-    verb = payload["verb"]
+    verb = payload["action"]
     changed = [what for what in invocation.wrote if what in ("address", "pause")]
     outcome = answer.get("outcome") if isinstance(answer, dict) else ""
     if outcome == "refused" and changed:

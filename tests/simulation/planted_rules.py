@@ -123,7 +123,7 @@ def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
     return [
         (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.state),
-        (RequestWaiter, "wait", lambda *_: {"outcome": "accepted", "sentence": "accepted"}),
+        (RequestWaiter, "wait", lambda *_: {"outcome": "accepted", "message": "accepted"}),
     ]
 
 

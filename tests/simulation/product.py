@@ -155,3 +155,7 @@ def get_status(agent: Agent) -> ClusterStatus | None:
 def get_pending_cleanups(agent: Agent) -> list[str]:
     """Return the resources whose refused start the agent still has to clean up."""
     return agent._clean_up.resources
+
+
+DIGEST_OUTCOMES = {"canceled": "cancelled", "removed": "forgotten"}
+"""The earlier names of renamed outcomes, with which the digests were recorded."""

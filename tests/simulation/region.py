@@ -23,6 +23,7 @@ from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.memory_store import MemoryStore, to_status
 from simulation.ports import FUNCTION_SECONDS, Ports
 from simulation.product import (
+    DIGEST_OUTCOMES,
     ApiHandler,
     Arbiter,
     ArbitrationHandler,
@@ -169,7 +170,8 @@ class Region:
 
         def handle() -> dict[str, Any]:
             response = handler(payload, self._context(request_id))
-            self.watch.record("operator-response", outcome=response["outcome"])
+            outcome = DIGEST_OUTCOMES.get(response["outcome"], response["outcome"])
+            self.watch.record("operator-response", outcome=outcome)
             return response
 
         self.call(handle, respond)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from simulation.node import Node
     from simulation.watch import Watch
 
-MANUAL_MOVE = "move"
+MANUAL_MOVE = "move-ip"
 
 
 @dataclass(frozen=True)

@@ -26,7 +26,7 @@ def split(stage: Stage) -> Stage:
 
 
 def force(stage: Stage, target: Node, resource: str = "eip") -> None:
-    payload = {"verb": "failover", "force": True}
+    payload = {"action": "failover", "force": True}
     stage.world._operator_orders(stage.cluster, target, resource, payload, 0.0)  # noqa: SLF001
 
 

@@ -88,7 +88,7 @@ def seconds_misplaced(stage: Stage, seconds: int) -> float:
 
 def get_severity(stage: Stage) -> str:
     responses: list[Any] = []
-    request = {"verb": "status", "cluster": stage.cluster.cluster_id}
+    request = {"action": "status", "cluster": stage.cluster.cluster_id}
     stage.world.region.operate(request, "status", lambda response, _: responses.append(response))
     stage.until(lambda: responses)
     return str(responses[0]["severity"])

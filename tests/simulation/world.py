@@ -313,7 +313,7 @@ class World:
     ) -> None:
         """An operator moves an address, and may take the order back so many seconds later."""
         resource = self.rng.choice(node.resources)
-        payload = {"verb": "failover", "force": force}
+        payload = {"action": "failover", "force": force}
         self._operator_orders(cluster, node, resource, payload, cancel_after)
 
     def operator_switchover(
@@ -322,7 +322,7 @@ class World:
         """An operator asks Pacemaker to move a resource off the node that runs it."""
         resource = self.rng.choice(node.resources)
         holders = [n.name for n in cluster.nodes if truth.runs(n, resource)]
-        payload = {"verb": "switchover", "holder": (holders or ["n1"])[0]}
+        payload = {"action": "switchover", "active_node": (holders or ["n1"])[0]}
         self._operator_orders(cluster, node, resource, payload, cancel_after)
 
     def _operator_orders(
@@ -340,19 +340,19 @@ class World:
         def answered(answer: Any, invocation: Invocation) -> None:
             self.tell(f"operator: {payload} -> {answer}")
             self.watch.check(operators.answer_is_true, payload, answer, invocation)
-            verb = payload["verb"]
+            verb = payload["action"]
             if invocation.store is not self.region.store:
                 return  # a table of before took it
             self.watch.ordered(number, verb, answer)
 
         self.region.operate(payload, number, answered)
         if cancel_after:
-            about = {"cluster": cluster.cluster_id, "resource": resource, "order": number}
+            about = {"cluster": cluster.cluster_id, "resource": resource, "request": number}
             self.loop.at(cancel_after, lambda: self._operator_cancels(about, number))
 
     def _operator_cancels(self, about: dict[str, Any], number: str) -> None:
         """An operator takes an order back, whatever became of it."""
-        payload = {"verb": "cancel", **about, "by": f"canceller-of-{number}"}
+        payload = {"action": "cancel", **about, "by": f"canceller-of-{number}"}
         self.watch.cancelled.add(number)
 
         def answered(answer: Any, invocation: Invocation) -> None:
@@ -368,7 +368,7 @@ class World:
 
         With `again`, another one pauses it for a minute only, a moment later.
         """
-        payload = {"verb": "pause", "cluster": cluster.cluster_id, "minutes": 60}
+        payload = {"action": "pause", "cluster": cluster.cluster_id, "minutes": 60}
         shorter = {**payload, "minutes": 1}
         asked_at = self.loop.now
 
@@ -389,7 +389,7 @@ class World:
 
     def operator_resume(self, cluster: SimulatedCluster) -> None:
         """An operator resumes a cluster, and asks again until that is done."""
-        payload = {"verb": "resume", "cluster": cluster.cluster_id}
+        payload = {"action": "resume", "cluster": cluster.cluster_id}
         self.watch.resumed(cluster)
 
         def answered(answer: Any) -> None:
@@ -408,16 +408,16 @@ class World:
         """An operator cancels an order that does not stand, which must change nothing."""
         resource = self.rng.choice(cluster.nodes[0].resources)
         payload = {
-            "verb": "cancel",
+            "action": "cancel",
             "cluster": cluster.cluster_id,
             "resource": resource,
-            "order": "long-over",
+            "request": "long-over",
         }
         self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
 
     def operator_removes(self, cluster: SimulatedCluster, node: Node) -> None:
         """Remove a node from the cluster's state, as an operator would."""
-        payload = {"verb": "forget", "cluster": cluster.cluster_id, "node": node.name}
+        payload = {"action": "remove-node", "cluster": cluster.cluster_id, "node": node.name}
         self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
 
     def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:

@@ -39,21 +39,21 @@ def simulated(seed: int) -> list[Raw]:
     world.run()
     entries = sorted(world.region.store.history.values(), key=lambda entry: entry.at_ms)
     return [
-        {**asdict(entry), "sentence": entry.message, "facts": entry.facts.to_json()}
+        {**asdict(entry), "message": entry.message, "facts": entry.facts.to_json()}
         for entry in entries
     ]
 
 
 def line(second: float, term: int, rule: str, sentence: str, **more: Any) -> Raw:
     notes = ("R031", "R072", "R999", "failover", "cancel", "pause")
-    kind = "note" if rule in notes else "grant"
+    kind = "update" if rule in notes else "grant"
     return {
         "at": f"2026-11-22T21:{int(second) // 60:02}:{second % 60:06.3f}Z",
         "resource": "eip",
         "term": term,
         "kind": kind,
         "rule": rule,
-        "sentence": sentence,
+        "message": sentence,
         **more,
     }
 
@@ -74,13 +74,13 @@ HISTORY = (
         "order ops-1 is accepted: 203.0.113.10 (eip) from n2 to n3 by Ann: 'a test'",
     ),
     line(91, 3, "R020", gets("n3", 3, "an operator ordered it (order ops-1)")),
-    line(95, 3, "R020", "order ops-1 ends: served by n3 after 5.0 s", kind="note"),
+    line(95, 3, "R020", "order ops-1 ends: served by n3 after 5.0 s", kind="update"),
     line(120, 4, "R061", gets("n1", 4, "n3 does not run it")),
 )
 
 
 CANCELLED = line(90.5, 2, "cancel", "order ops-1 ends: it is cancelled (by Ann)")
-BY_HAND = line(91, 3, "move", gets("n3", 3, "by hand (by Ann)"))
+BY_HAND = line(91, 3, "move-ip", gets("n3", 3, "by hand (by Ann)"))
 N3_STOPPED = {"i-3": {"node": "n3", "resources": {"eip": "stopped"}, "pacemaker": "online"}}
 
 
@@ -100,7 +100,7 @@ def test_an_order_that_is_cancelled_moves_nothing_any_more() -> None:
 def test_a_problem_is_no_step_though_it_has_the_version_of_one() -> None:
     steps = [each | {"version": number} for number, each in enumerate(HISTORY[:4], 1)]
     said = "web is at risk: split-brain, n2 cannot reach n1."
-    problem = line(35, 0, "problem", said, resource="*", kind="note", version=2)
+    problem = line(35, 0, "problem", said, resource="*", kind="update", version=2)
     assert judged([*steps[:2], problem, *steps[2:]]).allowed
 
 
@@ -157,7 +157,7 @@ def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:
             },
             "rule": {"S": raw["rule"]},
             "facts": to_attribute(raw["facts"]),
-            "sentence": {"S": f"{raw['rule']}: {raw['sentence']}"},
+            "message": {"S": f"{raw['rule']}: {raw['message']}"},
             "evidence": {"S": raw["evidence"]},
             "ttl": {"N": "1"},
         }
@@ -189,7 +189,7 @@ def numbered(*lines: Raw) -> list[Raw]:
 
 STOPPED = {"node": "n2", "resources": {"eip": "stopped"}, "pacemaker": "online"}
 FORGED = {
-    "a term is skipped": changed(3, term=3, sentence=gets("n2", 3, "n1 stopped reporting (3 s)")),
+    "a term is skipped": changed(3, term=3, message=gets("n2", 3, "n1 stopped reporting (3 s)")),
     "a sentence of another term": changed(3, term=3),
     "a sentence of another rule": changed(3, rule="R060"),
     "two holders of one term": [
@@ -198,20 +198,20 @@ FORGED = {
     ],
     "granted to a node that has stopped": changed(3, evidence={"i-2": STOPPED}),
     "taken off a node that does not hold it": changed(
-        3, sentence=gets("n2", 2, "n3 stopped reporting (3.1 s)")
+        3, message=gets("n2", 2, "n3 stopped reporting (3.1 s)")
     ),
     "nobody held it, but somebody did": changed(
-        3, rule="R050", sentence=gets("n2", 2, "nobody held it")
+        3, rule="R050", message=gets("n2", 2, "nobody held it")
     ),
     "taken off for want of use, as an older version did": [
         *HISTORY[:7],
         line(99, 3, "R090", "203.0.113.10 (eip) is taken off n3", kind="release"),
     ],
     "an order that nobody gave": [*HISTORY[:4], *HISTORY[5:]],
-    "another order ends": changed(6, sentence="order ops-2 ends: served by n3 after 5.0 s"),
+    "another order ends": changed(6, message="order ops-2 ends: served by n3 after 5.0 s"),
     "another order is cancelled": [
         *HISTORY[:5],
-        CANCELLED | {"sentence": "order ops-2 ends: it is cancelled"},
+        CANCELLED | {"message": "order ops-2 ends: it is cancelled"},
     ],
     "served without the address": [*HISTORY[:5], HISTORY[6] | {"term": 2}],
     "moved by hand while an order stands": [*HISTORY[:5], BY_HAND],
@@ -293,7 +293,7 @@ def test_the_command_ends_with_a_status_for_scripts(
     lines: list[Raw], status: int, path: str | None, tmp_path: Path
 ) -> None:
     file = tmp_path / "history.json"
-    file.write_text(json.dumps({"outcome": "ok", "cluster": "web", "lines": list(lines)[::-1]}))
+    file.write_text(json.dumps({"outcome": "ok", "cluster": "web", "entries": list(lines)[::-1]}))
     done = subprocess.run(
         [sys.executable, "-m", "spec", "--history", str(file)],
         cwd=ROOT,

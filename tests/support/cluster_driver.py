@@ -109,7 +109,7 @@ class Cluster:
         """The operator's manual invoke; gives what the function answered, without waiting."""
         if verb in ("failover", "switchover"):
             request.setdefault("wait_seconds", 0)
-        answer = self.aws.invoke("Api", {"verb": verb, "cluster": self.id, **request}).result
+        answer = self.aws.invoke("Api", {"action": verb, "cluster": self.id, **request}).result
         assert isinstance(answer, dict)
         return answer
 

@@ -178,11 +178,11 @@ def moved() -> Clusters:
     lines = (
         HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, known, "R070", facts),
         HistoryEntry(
-            "web", 38, "*", 0, at_ms - 5 * DAY_MS, "note",
+            "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
             "web fails over automatically again (by alice)", "", "resume",
         ),
         HistoryEntry(
-            "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "note",
+            "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "update",
             "web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
             "", "pause",
         ),

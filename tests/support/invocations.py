@@ -92,8 +92,8 @@ def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
 def refused(answer: Item) -> str:
     """Why an operator's request was refused."""
     assert answer["outcome"] == "refused"
-    assert answer.keys() - {"reason"} == {"outcome", "reason_code", "sentence"}
-    return str(answer["sentence"])
+    assert answer.keys() - {"reason"} == {"outcome", "reason_code", "message"}
+    return str(answer["message"])
 
 
 def dead_letters(aws: EmbeddedAws) -> list[Item]:

@@ -186,7 +186,7 @@ class Local:
 
     def order(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
         """An operator's order comes in, by default `ops-1`."""
-        request = {"verb": "failover", "cluster": cluster.id, "request_id": "ops-1"}
+        request = {"action": "failover", "cluster": cluster.id, "request_id": "ops-1"}
         return self.operate({**request, "target": target, **more})
 
     def switch_over(self, cluster: Cluster, target: str = "n2", **more: Any) -> None:

@@ -46,7 +46,7 @@ TEXT_FIELDS: dict[type, tuple[str, ...]] = {
     ClusterRecord: ("error",),
 }
 TEXT_KEYS = frozenset(
-    {"sentence", "why", "why_not", "needs", "reason", "plan", "failing", "command", "afterwards"}
+    {"message", "details", "reasons", "reason", "plan", "failing", "command", "afterwards"}
 )
 """The keys of responses and events whose values are only displayed."""
 

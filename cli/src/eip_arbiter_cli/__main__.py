@@ -15,7 +15,7 @@ from eip_arbiter_cli.options import Context
 def _tell_program(outcome: str, sentence: str) -> None:
     """The error for a program; the command line may not have been read to its end."""
     if "--json" in sys.argv:
-        click.echo(json.dumps({"outcome": outcome, "sentence": sentence}, indent=2))
+        click.echo(json.dumps({"outcome": outcome, "message": sentence}, indent=2))
 
 
 def main() -> None:

@@ -209,18 +209,18 @@ class ControlPlane:
         Raises:
             CommandError: refused, unanswered, or its fate is unknown.
         """
-        payload = {"verb": verb, **{name: v for name, v in fields.items() if v is not None}}
+        payload = {"action": verb, **{name: v for name, v in fields.items() if v is not None}}
         tries = _ASKED_AGAIN if "request_id" in payload else 1
         for left in reversed(range(tries)):
             answer = self._invoke(verb, payload)
             if answer.get("outcome") != "unknown" or not left:
                 break
             time.sleep(_PAUSE_SECONDS)
-        sentence = str(answer.get("sentence", answer))
+        sentence = str(answer.get("message", answer))
         if answer.get("outcome") == "refused":
             code = answer.get("reason_code")
             if code == "force_required":
-                effect = "moves it all the same" if verb == "move" else "tries to overcome that"
+                effect = "moves it all the same" if verb == "move-ip" else "tries to overcome that"
                 raise ForceRequiredError(answer["reason"], f"`--force` {effect}")
             if code == "dry_run_inconclusive":
                 hint = "nothing was done. Try again, or use `--force`"
@@ -260,7 +260,7 @@ class ControlPlane:
 def named(known: Mapping[str, Any]) -> str:
     """The clusters that `list` answered, by name, and how many it left out."""
     names = ", ".join(cluster["cluster"] for cluster in known["clusters"])
-    return f"{names} and {known['left_out']} more" if known["left_out"] else names
+    return f"{names} and {known['omitted']} more" if known["omitted"] else names
 
 
 class ForceRequiredError(CommandError):

@@ -82,17 +82,17 @@ def failover(context: Context, /, **options: Any) -> Exit:
 @click.command()
 @click.option("--force", is_flag=True, help="Even to a node that must not get it by itself.")
 @_move_options
-def move(context: Context, /, **options: Any) -> Exit:
+def move_ip(context: Context, /, **options: Any) -> Exit:
     """Move only the address, for a service outside Pacemaker."""
-    wanted, _ = _confirmed(context, "move", options)
-    answer = context.plane.ask("move", **wanted)
+    wanted, _ = _confirmed(context, "move-ip", options)
+    answer = context.plane.ask("move-ip", **wanted)
     context.show(answer)
     return _EXITS[answer["outcome"]]
 
 
 @click.command()
 @takes.cluster_argument
-@click.option("--order", help="Only this order; left out: the one that stands.")
+@click.option("--request", help="Cancel only the request with this ID.")
 @takes.resource_option
 @takes.yes_option
 @takes.reason_option
@@ -101,13 +101,13 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) ->
     """Cancel a switchover or failover that is not finished."""
     name = context.cluster(cluster)
     address = _address(context.plane.ask("status", cluster=name), asked["resource"])
-    standing, it = address["order"], output.named(address)
+    standing, it = address["request"], output.named(address)
     if not standing:
         raise CommandError(f"no order stands for {it}", Exit.REFUSED)
     ends = f"{standing['id']}, until {output.local(standing['until'])} at the latest"
     context.confirm(f"Cancel the order of {it} to {standing['target']} ({ends})?", yes=yes)
     # What is cancelled is what was shown, not what somebody ordered meanwhile.
-    asked |= {"resource": address["resource"], "order": asked["order"] or standing["id"]}
+    asked |= {"resource": address["resource"], "request": asked["request"] or standing["id"]}
     context.show(context.plane.ask("cancel", cluster=name, by=who(), **asked))
 
 
@@ -121,7 +121,7 @@ def _order(context: Context, verb: str, options: Json) -> Exit:
     while answer["outcome"] == "accepted" and (passed := time.monotonic() - began) < seconds:
         if answer.get("progress") != shown:
             shown = answer.get("progress")
-            context.tell(f"{passed:4.0f} s  {answer['sentence']}")
+            context.tell(f"{passed:4.0f} s  {answer['message']}")
         try:
             answer = context.plane.ask(verb, wait_seconds=1, **wanted)
         except CommandError as error:
@@ -129,11 +129,11 @@ def _order(context: Context, verb: str, options: Json) -> Exit:
             if (failures := failures + 1) > _MOST_FAILURES:
                 raise CommandError(f"order {context.order}: {error}", Exit.UNKNOWN) from error
             sentence = f"nothing is seen of the order: {error}"
-            answer = {**answer, "progress": None, "sentence": sentence}
+            answer = {**answer, "progress": None, "message": sentence}
             time.sleep(1.0)
     if answer["outcome"] == "accepted":
-        stands = f"order {context.order} still stands: {answer['sentence']}"
-        context.show({**answer, "sentence": stands})
+        stands = f"order {context.order} still stands: {answer['message']}"
+        context.show({**answer, "message": stands})
         return Exit.TIMEOUT if options["wait"] else Exit.OK
     context.order = ""
     context.show(answer)
@@ -166,7 +166,7 @@ def _confirmed(context: Context, verb: str, options: Json) -> tuple[dict[str, An
         "cluster": name,
         "resource": address["resource"],
         "target": options["target"] or _other_node(before, address),
-        "holder": None if verb == "move" else address["holder"],
+        "active_node": None if verb == "move-ip" else address["active_node"],
     }
     would, warning = _rehearse(plane, verb, wanted, force=options["force"])
     if options["dry_run"] and context.wants_json:
@@ -200,11 +200,13 @@ def _show_plan(
     """What is true now and what would happen, above the question."""
     context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
     for problem in (each for each in before["problems"] if not each["cause"]):
-        said = f"{problem['sentence']} {problem['why']}"
+        said = f"{problem['message']} {problem['details']}"
         context.tell(said, output.COLOURS.get(problem["severity"], ""))
     since = f", for {output.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
-    context.tell(f"Now: {output.named(address)} is on {address['holder'] or 'no node'}{since}.")
-    context.tell(f"Then: {would.get('plan', would['sentence'])}.")
+    context.tell(
+        f"Now: {output.named(address)} is on {address['active_node'] or 'no node'}{since}."
+    )
+    context.tell(f"Then: {would.get('plan', would['message'])}.")
     if warning is not None:
         context.tell(f"Forced, although {warning}.", output.COLOURS["critical"])
     if address["state"] != "down":
@@ -224,7 +226,7 @@ def _address(answer: Json, resource: str | None) -> Json:
 
 def _other_node(answer: Json, address: Json) -> str:
     """The only node beside the holder."""
-    others = [node["node"] for node in answer["nodes"] if node["node"] != address["holder"]]
+    others = [node["node"] for node in answer["nodes"] if node["node"] != address["active_node"]]
     if len(others) == 1:
         return str(others[0])
     told = ", ".join(others) or "there is none"
@@ -328,7 +330,7 @@ def plan(context: Context, cluster: str | None, node: str | None) -> Exit:
     """What would happen if a node failed now."""
     name = context.cluster(cluster)
     if node is None:
-        holders = {a["holder"] for a in context.plane.ask("status", cluster=name)["addresses"]}
+        holders = {a["active_node"] for a in context.plane.ask("status", cluster=name)["addresses"]}
         if len(holders) != 1 or None in holders:
             told = ", ".join(sorted(holder for holder in holders if holder)) or "none now"
             raise CommandError(f"say which --node would fail (the active ones: {told})", Exit.USAGE)
@@ -349,7 +351,7 @@ def doctor(context: Context, cluster: str | None) -> Exit:
     return Exit.OK if all(check["ok"] for check in answer["checks"]) else Exit.PROBLEMS
 
 
-for each in (switchover, failover, move, cancel):
+for each in (switchover, failover, move_ip, cancel):
     cli.add_command(each)
 
 
@@ -399,12 +401,14 @@ def silence(context: Context, /, problem: str, days: int, end: bool, **asked: An
 @click.option("-y", "--yes", is_flag=True, help="Do not ask, even if the node still reports.")
 @takes.reason_option
 @common
-def forget(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
+def remove_node(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
     """Remove a node that has left permanently."""
     nodes = context.plane.ask("status", cluster=cluster)["nodes"]
     if any(node in (n["node"], n["instance"]) and n.get("silent") is False for n in nodes):
         context.confirm(f"{node} still reports, and cannot take over meanwhile. Go on?", yes=yes)
-    context.show(context.plane.ask("forget", cluster=cluster, node=node, by=who(), reason=reason))
+    context.show(
+        context.plane.ask("remove-node", cluster=cluster, node=node, by=who(), reason=reason)
+    )
 
 
 cli.add_command(join)
@@ -417,7 +421,7 @@ def dashboard(context: Context) -> None:
     """Print the dashboard's URL."""
     url = context.plane.outputs["DashboardUrl"]
     if context.wants_json:
-        context.show({"outcome": "ok", "url": url, "sentence": url})
+        context.show({"outcome": "ok", "url": url, "message": url})
     else:
         click.echo(url)  # on one line, however narrow the terminal is
 

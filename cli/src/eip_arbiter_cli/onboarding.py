@@ -66,7 +66,7 @@ def join(context: Context, /, cluster: str, **asked: Any) -> None:
     sentence = f"{first} Then type {then}" if answer["by_hand"] else f"{first} Next, type {then}"
     if context.wants_json:
         done = {"changes": changes, "warnings": look.warnings, "settings": settings}
-        context.show({"outcome": "ok", **done, **answer, "sentence": sentence})
+        context.show({"outcome": "ok", **done, **answer, "message": sentence})
     else:
         click.echo(f"\n{answer['line']}\n\n{sentence}" if answer["line"] else sentence)
 
@@ -405,7 +405,7 @@ def leave(
         context.plane.ask("leave", **asked)
         sentence = f"{cluster} has left the arbiter. Its addresses and routes are where they were."
     sentence += " After the last cluster, you can delete the stack with: make remove"
-    context.show({"outcome": "ok", "changes": changes, "sentence": sentence})
+    context.show({"outcome": "ok", "changes": changes, "message": sentence})
 
 
 def _untag(account: Account, ids: str, keys: Collection[str], what: str = "") -> None:

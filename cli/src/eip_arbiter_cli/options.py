@@ -76,7 +76,7 @@ class Context:
         if self.wants_json:
             click.echo(json.dumps(answer, indent=2))
         else:
-            output.show(str(answer["sentence"]) if picture is None else picture)
+            output.show(str(answer["message"]) if picture is None else picture)
 
     def tell(self, sentence: str, style: str = "") -> None:
         """Says something beside the answer, where no program reads that."""

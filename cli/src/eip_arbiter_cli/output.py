@@ -59,7 +59,7 @@ def clusters(answer: Mapping[str, Any]) -> RenderableType:
     for cluster in answer["clusters"]:
         for address in cluster["addresses"] or [{}]:
             table.add_row(_state(cluster["severity"]), cluster["cluster"], *_held(address))
-    left = answer.get("left_out", 0)
+    left = answer.get("omitted", 0)
     more = [Text(f"{left} more: --limit shows them")] if left else []
     found = [problem for cluster in answer["clusters"] for problem in cluster["problems"]]
     return Group(*problems([each for each in found if not each["cause"]]), table, *more)
@@ -73,7 +73,7 @@ def status(answer: Mapping[str, Any]) -> RenderableType:
     nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES")
     for node in answer["nodes"]:
         nodes.add_row(*_node(node))
-    well = Text(f"{answer['sentence']}\n", style=COLOURS[None])
+    well = Text(f"{answer['message']}\n", style=COLOURS[None])
     return Group(*(problems(answer["problems"], "status") or [well]), addresses, Text(), nodes)
 
 
@@ -83,10 +83,10 @@ def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[Render
     for each in (problem for problem in found if not problem["cause"]):
         silenced = ", silenced" if each["silenced_until_ms"] else ""
         about = f" ({each['key']}, for {age(each['since_ms'] or None)}{silenced})"
-        parts.append(Text.assemble((each["sentence"], COLOURS.get(each["severity"], "")), about))
+        parts.append(Text.assemble((each["message"], COLOURS.get(each["severity"], "")), about))
         # What is down has the reasons of all nodes already.
         follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "critical"]
-        parts += [Text(f"  {p['why']}") for p in (each, *follow) if p["why"]]
+        parts += [Text(f"  {p['details']}") for p in (each, *follow) if p["details"]]
         # A line that the terminal breaks by itself is pasted as one.
         is_typed = each.get("action") == typed
         todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Run: {each['command']}"
@@ -95,7 +95,7 @@ def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[Render
 
 
 def _held(address: Mapping[str, Any]) -> list[str]:
-    holder, since = address.get("holder") or "nobody", age(address.get("since_ms"))
+    holder, since = address.get("active_node") or "nobody", age(address.get("since_ms"))
     return [named(address), holder, since, address.get("failover", "unknown")]
 
 
@@ -118,13 +118,13 @@ def _node(node: Mapping[str, Any]) -> list[str]:
 def history(answer: Mapping[str, Any]) -> RenderableType:
     """`history`: newest first."""
     table = _table("TIME", "RESOURCE", "TERM", "RULE", "WHAT AND WHY")
-    for line in answer["lines"]:
+    for line in answer["entries"]:
         table.add_row(
             local(line["at"]),
             line["resource"].replace("*", "-"),  # a line about the whole cluster
             str(line["term"] or "-"),
             line["rule"],
-            line["sentence"],
+            line["message"],
         )
     return table
 
@@ -134,8 +134,8 @@ def checks(answer: Mapping[str, Any]) -> RenderableType:
     table = _table("RESULT", "CHECK", "FINDING")
     for check in answer["checks"][len(answer["problems"]) :]:
         result = _state(None) if check["ok"] else _state("critical", "failed")
-        table.add_row(result, check["check"], check["sentence"])
-    first = problems(answer["problems"], "doctor") or [Text(f"{answer['sentence']}\n")]
+        table.add_row(result, check["check"], check["message"])
+    first = problems(answer["problems"], "doctor") or [Text(f"{answer['message']}\n")]
     return Group(*first, table)
 
 
@@ -148,8 +148,8 @@ def plan(answer: Mapping[str, Any]) -> RenderableType:
             named(address),
             address["from"] or "nobody",
             "stays" if stays else address["to"] or "nobody",
-            address["sentence"],
-            "; ".join(address["why_not"]) or "-",
+            address["message"],
+            "; ".join(address["reasons"]) or "-",
         )
     return table
 
@@ -169,7 +169,7 @@ def _state(severity: str | None, word: str = "") -> Text:
 
 def named(address: Mapping[str, Any]) -> str:
     """An address with its resource; a dash for none."""
-    return f"{address['public_ip']} ({address['resource']})" if address else "-"
+    return f"{address['address']} ({address['resource']})" if address else "-"
 
 
 def _table(*columns: str) -> Table:

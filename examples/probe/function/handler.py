@@ -58,20 +58,21 @@ def failure(target: tuple[str, int]) -> str | None:
 def note(looked: dict[str, str | None], now_ms: int) -> dict[str, Any]:
     """The update that keeps what was seen of each target, in one write.
 
-    `looked` is when, `up` or `down` since when it has been so, and `why` what the last attempt met.
+    `looked` is the time of the check, `up` or `down` is when that state began, and `details` is
+    the error of the last attempt.
     """
     names, values = dict[str, str](), {":now": {"N": str(now_ms)}}
     sets, gone = list[str](), list[str]()
     for number, (target, why) in enumerate(looked.items()):
-        is_so, is_over = ("up", ["down", "why"]) if why is None else ("down", ["up"])
-        at = ["looked", is_so] if why is None else ["looked", is_so, "why"]
+        is_so, is_over = ("up", ["down", "details"]) if why is None else ("down", ["up"])
+        at = ["looked", is_so] if why is None else ["looked", is_so, "details"]
         names |= {f"#{what}{number}": f"{target} {what}" for what in (*at, *is_over)}
         sets += [f"#looked{number} = :now"]
         sets += [f"#{is_so}{number} = if_not_exists(#{is_so}{number}, :now)"]
         gone += [f"#{what}{number}" for what in is_over]
         if why is not None:
-            sets += [f"#why{number} = :why{number}"]
-            values[f":why{number}"] = {"S": why}
+            sets += [f"#details{number} = :details{number}"]
+            values[f":details{number}"] = {"S": why}
     return {
         "Key": {"pk": {"S": "outside"}, "sk": {"S": "words"}},
         "UpdateExpression": f"SET {', '.join(sets)} REMOVE {', '.join(gone)}",

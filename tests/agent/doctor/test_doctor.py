@@ -128,7 +128,7 @@ def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) ->
 
 
 def test_a_list_of_problems_that_cannot_be_read_breaks_no_failover(node: FakeNode) -> None:
-    node.region.found = '{"episodes": {"key": 1}}'
+    node.region.found = '{"alerts": {"key": 1}}'
     found = levels(examined(node, "--json"))
     assert (found["Cluster"], found["Table"], found["Address"]) == ("note", "ok", "ok")
 

@@ -31,7 +31,7 @@ def say(cluster: Cluster, trouble: Trouble | None, minute: int) -> None:
     """What its operator does and its nodes report in a minute."""
     if trouble and (trouble.kind, trouble.begins) == (IN_A_PAUSE, minute):
         minutes = trouble.ends - trouble.begins
-        cluster.local.operate({"verb": "pause", "cluster": cluster.id, "minutes": minutes})
+        cluster.local.operate({"action": "pause", "cluster": cluster.id, "minutes": minutes})
     first, second = KINDS[trouble.kind][1:] if trouble else ({}, {})
     for make, name, said in ((cluster.runs, "n1", first), (cluster.stands_by, "n2", second)):
         if said is not None:
@@ -101,7 +101,7 @@ def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
 
 def test_a_nodes_name_is_no_link_in_a_mail(aws: EmbeddedAws, local: Local) -> None:
     mailbox, announcer = Mailbox(aws), local.announcer(aws)
-    said = {"sentence": "www.evil.example cannot take over.", "why": "See www.evil.example."}
+    said = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
     announcer.enqueue(Notification(ADDRESS_MOVED, {**said, "cluster_id": "web", "runbook": "x"}))
     assert announcer.flush()
     (mail,) = mailbox.new()

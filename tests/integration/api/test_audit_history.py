@@ -14,7 +14,7 @@ AUTHOR = {"by": "alice", "reason": "kernel update"}
 
 
 def newest(cluster: Cluster) -> dict[str, Any]:
-    line = cluster.operate("history", limit=1)["lines"][0]
+    line = cluster.operate("history", limit=1)["entries"][0]
     assert isinstance(line, dict)
     return line
 
@@ -33,13 +33,13 @@ def test_a_pause_and_its_end_are_told(cluster: Cluster, author: dict[str, str], 
     cluster.settle_on_n1()
     answer = cluster.operate("pause", minutes=5, **author)
     line = newest(cluster)
-    assert (line["kind"], line["rule"]) == ("note", "pause")
+    assert (line["kind"], line["rule"]) == ("update", "pause")
     assert (line["resource"], line["term"]) == (ALL_RESOURCES, 0)
-    assert line["sentence"] == f"{answer['sentence']}{said}"
+    assert line["message"] == f"{answer['message']}{said}"
     answer = cluster.operate("resume", **author)
     line = newest(cluster)
-    assert (line["kind"], line["rule"]) == ("note", "resume")
-    assert line["sentence"] == f"{answer['sentence']}{said}"
+    assert (line["kind"], line["rule"]) == ("update", "resume")
+    assert line["message"] == f"{answer['message']}{said}"
 
 
 def test_what_resume_lets_go_comes_after_it(cluster: Cluster) -> None:
@@ -48,7 +48,7 @@ def test_what_resume_lets_go_comes_after_it(cluster: Cluster) -> None:
     cluster.say(cluster.report("n1", cause="release"))
     cluster.say(cluster.keeps_claiming("n2", lost=()))
     cluster.operate("resume", **AUTHOR)
-    moved, resumed, paused, _ = cluster.operate("history")["lines"]
+    moved, resumed, paused, _ = cluster.operate("history")["entries"]
     assert [line["rule"] for line in (moved, resumed, paused)] == ["R061", "resume", "pause"]
 
 
@@ -56,10 +56,14 @@ def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
     cluster.say(cluster.keeps_claiming("n2", lost=()))
-    grant, accepted, _ = cluster.operate("history")["lines"]
+    grant, accepted, _ = cluster.operate("history")["entries"]
     assert (grant["kind"], grant["rule"]) == ("grant", "R020")
-    assert (accepted["kind"], accepted["rule"], accepted["resource"]) == ("note", "failover", "eip")
-    assert accepted["sentence"] == (
+    assert (accepted["kind"], accepted["rule"], accepted["resource"]) == (
+        "update",
+        "failover",
+        "eip",
+    )
+    assert accepted["message"] == (
         f"order ops-1 is accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
         "(by alice: “kernel update”)"
     )
@@ -67,19 +71,19 @@ def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
 
 def test_an_order_says_which_one_it_replaces(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("switchover", holder="n1", target="n2", request_id="ops-1")
+    cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
     cluster.operate("failover", target="n2", request_id="ops-2", by="alice")
-    replaced, first, _ = cluster.operate("history")["lines"]
+    replaced, first, _ = cluster.operate("history")["entries"]
     it = f"{cluster.public_ip} (eip) from n1 to n2"
-    assert (first["rule"], first["sentence"]) == ("switchover", f"order ops-1 is accepted: {it}")
-    assert replaced["sentence"] == (
+    assert (first["rule"], first["message"]) == ("switchover", f"order ops-1 is accepted: {it}")
+    assert replaced["message"] == (
         f"order ops-2 is accepted: {it}; order ops-1 ends: ops-2 replaces it (by alice)"
     )
 
 
 def test_a_failover_to_the_holder_withdraws_an_order_that_stands(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("switchover", holder="n1", target="n2", request_id="ops-1")
+    cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
     answer = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
     assert (answer["outcome"], cluster.address.request) == ("moved", None)
 

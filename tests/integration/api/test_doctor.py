@@ -24,9 +24,9 @@ class TestDoctor:
     def ill(self, inspection: Inspection, cluster: Cluster) -> dict[str, str]:
         """The checks that do not hold, by their names."""
         answer = inspection.doctor({"cluster": cluster.id})
-        found = {c["check"]: c["sentence"] for c in answer["checks"] if not c["ok"]}
+        found = {c["check"]: c["message"] for c in answer["checks"] if not c["ok"]}
         assert answer["outcome"] == ("problems" if found else "ok")
-        assert all(sentence in answer["sentence"] for sentence in found.values())
+        assert all(sentence in answer["message"] for sentence in found.values())
         return found
 
     def test_finds_a_calm_cluster_well_and_says_so_of_each_part(
@@ -38,7 +38,7 @@ class TestDoctor:
         since = aws.journal.now()
         answer = cluster.operate("doctor")
         assert answer["outcome"] == "ok", answer
-        said = [check["sentence"] for check in answer["checks"]]
+        said = [check["message"] for check in answer["checks"]]
         it = f"{cluster.public_ip} (eip)"
         assert said[:2] == [
             f"n1 has {it} and runs the service.",
@@ -46,7 +46,7 @@ class TestDoctor:
         ]
         assert said[2].startswith("No two nodes have met yet")
         assert said[3].startswith("A second stack could take ")
-        assert answer["sentence"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
+        assert answer["message"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
         assert cluster.moves(since) == []
 
     def test_says_that_ec2_would_refuse(
@@ -101,7 +101,7 @@ class TestDoctor:
         local.settle_on_n1(cluster)
         answer = inspection.doctor({"cluster": cluster.id})
         assert answer["outcome"] == "ok"
-        assert "n3 is tagged nofailover." in [check["sentence"] for check in answer["checks"]]
+        assert "n3 is tagged nofailover." in [check["message"] for check in answer["checks"]]
 
 
 class TestWithoutEc2:
@@ -121,11 +121,11 @@ class TestWithoutEc2:
         cluster.say(cluster.stands_by("n2"))
         aws.faults.set("blackhole", principal="Api", operation=operation)
         since = aws.journal.now()
-        invocation = aws.invoke("Api", {"verb": "doctor", "cluster": cluster.id})
+        invocation = aws.invoke("Api", {"action": "doctor", "cluster": cluster.id})
         assert aws.journal.now() - since < 9
         answer = invocation.result
         assert answer["outcome"] == "problems"
-        assert answer["sentence"] == "EC2 did not answer all questions: ReadTimeoutError."
+        assert answer["message"] == "EC2 did not answer all questions: ReadTimeoutError."
         names = [check["check"] for check in answer["checks"]]
         assert names.count("ec2") == 1
         assert "standby" not in names
@@ -143,7 +143,7 @@ class TestWithoutEc2:
             config=EC2_CONFIG,
         )
         answer = replace(inspection, ec2=Ec2(nowhere)).doctor({"cluster": cluster.id})
-        assert answer["sentence"] == "EC2 did not answer all questions: EndpointConnectionError."
+        assert answer["message"] == "EC2 did not answer all questions: EndpointConnectionError."
 
     def test_no_call_begins_that_could_outlast_the_function(
         self, cluster: Cluster, local: Local, inspection: Inspection
@@ -159,4 +159,4 @@ class TestWithoutEc2:
 
         slow = replace(inspection, arbiter=replace(local.arbiter, clock=clock))
         answer = slow.doctor({"cluster": cluster.id})
-        assert answer["sentence"] == "EC2 did not answer all questions: it is too slow."
+        assert answer["message"] == "EC2 did not answer all questions: it is too slow."

@@ -21,7 +21,7 @@ def shape(value: Any, name: str = "") -> Any:
         return {key: shape(item, key) for key, item in value.items()}
     if isinstance(value, list):
         return [shape(item) for item in value]
-    telling = name in {"outcome", "rule", "from", "to", "term", "ok", "check", "kind", "order"}
+    telling = name in {"outcome", "rule", "from", "to", "term", "ok", "check", "kind", "request"}
     return value if telling else type(value).__name__
 
 
@@ -35,23 +35,23 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
     cluster.say(cluster.stands_by("n2"))
     cluster.aws.invoke("Reconciler", {})
     for request, answer in zip(requests, answers, strict=True):
-        verb = request["verb"]
+        verb = request["action"]
         if "cluster" in request:
             request["cluster"] = cluster.id
         if answer["outcome"] == "moved":  # Pacemaker has done its part
             cluster.say(cluster.stands_by(str(cluster.holder)))
-            for report in (cluster.keeps_claiming, cluster.runs) if verb != "move" else ():
+            for report in (cluster.keeps_claiming, cluster.runs) if verb != "move-ip" else ():
                 cluster.say(report("n2", lost=()))
         said = cluster.aws.invoke("Api", request).result
         if said["outcome"] == "unknown":  # a busy machine's table answered too late: ask once more
             said = cluster.aws.invoke("Api", request).result
         assert shape(said) == shape(answer), verb
         assert said["outcome"], verb
-        assert said["sentence"], verb
+        assert said["message"], verb
 
 
 def test_the_page_has_every_verb(cluster: Cluster) -> None:
-    refused = cluster.operate("none of them")["sentence"]
-    verbs = refused.removeprefix("the verb is 'none of them': it is one of ").split(", ")
+    refused = cluster.operate("none of them")["message"]
+    verbs = refused.removeprefix("the action is 'none of them': it is one of ").split(", ")
     table = re.findall(r"^\| `([\w-]+)` \|", PAGE.read_text(), re.MULTILINE)
     assert sorted(table) == verbs

@@ -51,7 +51,7 @@ def test_forced_move_proceeds_after_one_throttled_dry_run(
     local.settle_on_n1(cluster)
     local.hear(cluster.stands_by("n1"))
     fail_dry_runs(aws, INCONCLUSIVE["throttled"], times=1)
-    local.operate({"verb": "move", "cluster": cluster.id, "target": "n2", "force": True})
+    local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
     assert cluster.world.holder() == "n2"
 
 

@@ -1,4 +1,4 @@
-"""The samples of all verbs; what an order refuses, its request id, `cancel`, and `move`."""
+"""The samples of all verbs; what an order refuses, its request id, `cancel`, and `move-ip`."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ ROOT = Path(__file__).parents[3]
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 VERBS = (
-    "cancel, doctor, failover, forget, history, leave, list, move, pause, "
-    "plan, resume, silence, status, switchover"
+    "cancel, doctor, failover, history, leave, list, move-ip, pause, "
+    "plan, remove-node, resume, silence, status, switchover"
 )
 
 
@@ -34,39 +34,39 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     payload = json.loads(path.read_text())
     if "cluster" in payload:
         payload["cluster"] = cluster.id
-    if payload["verb"] == "cancel":
-        cluster.operate("failover", target="n2", request_id=payload["order"])
-    if payload["verb"] == "silence":
+    if payload["action"] == "cancel":
+        cluster.operate("failover", target="n2", request_id=payload["request"])
+    if payload["action"] == "silence":
         cluster.say(cluster.stands_by("n1"))
         payload["problem"] = payload["problem"].replace("web", cluster.id)
     if payload.get("target", "").startswith("i-"):
         payload["target"] = cluster.instance("n2")
-    if payload["verb"] == "move":
+    if payload["action"] == "move-ip":
         cluster.say(cluster.stands_by("n1"))
-    if payload["verb"] in ("failover", "switchover"):
+    if payload["action"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Api", payload)
     answer = invocation.result
-    if payload["verb"] == "leave":  # understood, but these nodes need the arbiter
-        assert "sudo eip-agent setup --leave" in answer["sentence"]
+    if payload["action"] == "leave":  # understood, but these nodes need the arbiter
+        assert "sudo eip-agent setup --leave" in answer["message"]
     else:
         assert answer["outcome"] != "refused", answer
-    assert answer["sentence"]
+    assert answer["message"]
     if "wait_seconds" in payload and not payload.get("dry_run"):
         # No sample names its order: used a second time, it would do nothing.
-        assert (answer["outcome"], answer["order"]) == ("accepted", invocation.request_id)
+        assert (answer["outcome"], answer["request"]) == ("accepted", invocation.request_id)
         assert cluster.world.holder() == "n1", "Pacemaker comes first"
 
 
 def test_there_is_a_sample_of_every_verb() -> None:
-    assert {json.loads(path.read_text())["verb"] for path in SAMPLES} == set(VERBS.split(", "))
+    assert {json.loads(path.read_text())["action"] for path in SAMPLES} == set(VERBS.split(", "))
 
 
 @pytest.mark.parametrize(
     ("request_of", "why"),
     [
         ({"target": "n1"}, "n1 holds {ip} already"),
-        ({"target": "n2", "holder": "n2"}, "n1 holds {ip} (eip), not n2"),
+        ({"target": "n2", "active_node": "n2"}, "n1 holds {ip} (eip), not n2"),
         ({"target": "n9"}, "{cluster} has no node 'n9'"),
         ({"target": "n2", "resource": "vip"}, "{cluster} has no address for 'vip'; it has eip"),
         (
@@ -80,7 +80,7 @@ def test_refuses_what_there_is_not(
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.item(), aws.journal.now()
-    request = {"verb": "failover", "cluster": cluster.id} | request_of
+    request = {"action": "failover", "cluster": cluster.id} | request_of
     invocation = cluster.aws.invoke("Api", request)
     expected = why.format(ip=cluster.public_ip, cluster=cluster.id)
     assert refused(invocation.result) == expected
@@ -137,7 +137,7 @@ def test_refuses_a_target_that_was_lost_and_has_not_answered_since(
         local.order(web, force=True)
 
 
-@pytest.mark.parametrize("verb", ["failover", "move"])
+@pytest.mark.parametrize("verb", ["failover", "move-ip"])
 def test_nothing_changes_by_a_dry_run_or_without_ec2s_yes(web: Cluster, verb: str) -> None:
     web.say(web.stands_by("n1"))
     web.say(web.stands_by("n2"))
@@ -166,7 +166,7 @@ class TestRequestIds:
     def test_one_repeats_only_the_same_order(self, web: Cluster, local: Local, first: Any) -> None:
         first(local, web)
         before = web.item()
-        local.order(web, verb="switchover", holder="n1")
+        local.order(web, action="switchover", active_node="n1")
         assert local.order(web, dry_run=True)["outcome"] == "would-not-move"
         for target, force in (("n1", False), ("n2", True)):
             with pytest.raises(RefusedError, match="ops-1 was given to another order"):
@@ -176,8 +176,8 @@ class TestRequestIds:
 
 def test_cancel_ends_only_the_order_that_is_meant(web: Cluster, local: Local) -> None:
     local.order(web)
-    assert "is ops-1, not ops-2" in refused(web.operate("cancel", order="ops-2"))
-    assert web.operate("cancel", order="ops-1")["outcome"] == "cancelled"
+    assert "is ops-1, not ops-2" in refused(web.operate("cancel", request="ops-2"))
+    assert web.operate("cancel", request="ops-1")["outcome"] == "canceled"
     local.order(web)
     assert "no order stands" in refused(web.operate("cancel")), "its id does not give it again"
     local.order(web, request_id="ops-2")
@@ -193,7 +193,7 @@ class TestAGroup:
         local.order(group, resource="vip", request_id="ops-2")
         local.order(group, resource="vip")
         assert self.standing(group) == ["ops-2"]
-        assert group.operate("cancel", resource="vip")["order"] == "ops-2"
+        assert group.operate("cancel", resource="vip")["request"] == "ops-2"
         assert self.standing(group) == []
 
     @pytest.mark.parametrize("resource", ["eip", "vip"])
@@ -207,19 +207,19 @@ class TestAGroup:
 
     def test_is_moved_by_hand_as_one(self, group: Cluster, local: Local) -> None:
         local.hear(group.report("n1", resources=grouped("stopped", "stopped")))
-        assert move(group, local)["sentence"].count("is on n2") == 2
+        assert move(group, local)["message"].count("is on n2") == 2
 
 
 def move(cluster: Cluster, local: Local, **more: Any) -> dict[str, Any]:
-    return local.operate({"verb": "move", "cluster": cluster.id, "target": "n2", **more})
+    return local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", **more})
 
 
 class TestMove:
     def test_is_one_line_of_history_and_pins_nothing(self, web: Cluster, local: Local) -> None:
         local.wait(60)  # no node needs to speak
         assert (move(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
-        _, line = (line["sentence"]["S"] for line in web.history())
-        assert line == f"move: n2 gets {web.public_ip} (eip) under term 2: by hand (by alice)"
+        _, line = (line["message"]["S"] for line in web.history())
+        assert line == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: by hand (by alice)"
         local.hear(web.stands_by("n2"))
         assert web.world.holder() == "n2"
         local.hear(web.claims("n1", lost=()))

@@ -45,8 +45,13 @@ def settled(cluster: Cluster) -> Cluster:
     return cluster
 
 
+def format_problems(summary: dict[str, Any]) -> list[str]:
+    """Return the message and the details of each problem in a cluster's summary."""
+    return [f"{each['message']} {each['details']}".rstrip() for each in summary["problems"]]
+
+
 def listed(cluster: Cluster, **request: Any) -> dict[str, Any]:
-    invocation = cluster.aws.invoke("Api", {"verb": "list", **request})
+    invocation = cluster.aws.invoke("Api", {"action": "list", **request})
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, dict)
     return invocation.result
@@ -61,12 +66,12 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
         HealthChecker(local.arbiter.policy, now_ms).check_fleet(reader)
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert len(answer["clusters"]) == USUAL_CLUSTERS
-    assert answer["left_out"] == len(NAMES) - USUAL_CLUSTERS
-    assert answer["sentence"].startswith("DOWN: nobody serves c123 ")
-    assert answer["sentence"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
+    assert answer["omitted"] == len(NAMES) - USUAL_CLUSTERS
+    assert answer["message"].startswith("DOWN: nobody serves c123 ")
+    assert answer["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
     worst, well, *_ = answer["clusters"]
     assert (worst["cluster"], worst["state"]) == ("c123", "down")
-    assert (well["cluster"], well["state"], well["needs"]) == ("c000", "ok", [])
+    assert (well["cluster"], well["state"], well["problems"]) == ("c000", "ok", [])
 
 
 def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster) -> None:
@@ -75,7 +80,7 @@ def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster
         memory = DynamoDbMemory(settled.aws.client("dynamodb", "lab"), settled.table_name)
         memory.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
         answer = listed(settled)
-    said = {c["cluster"]: (c["state"], c["needs"][:1]) for c in answer["clusters"]}
+    said = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in answer["clusters"]}
     assert said == {
         "b": ("down", [UNREAD.format("b") + "its item is broken: KeyError: 'm'."]),
         "c": ("down", [said["c"][1][0]]),
@@ -129,7 +134,7 @@ def test_a_table_that_answers_no_batch_makes_every_cluster_down(
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         answer = listed(settled)
     assert [c["state"] for c in answer["clusters"]] == ["down"] * 2
-    assert answer["sentence"].startswith(UNREAD.format("a") + "DynamoDB did not answer")
+    assert answer["message"].startswith(UNREAD.format("a") + "DynamoDB did not answer")
 
 
 def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
@@ -138,7 +143,7 @@ def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
     aws.faults.set("error", service="dynamodb")
     answer = listed(settled)
     assert answer["outcome"] == "refused"
-    assert answer["sentence"].startswith("the table cannot be read: DynamoDB did not answer")
+    assert answer["message"].startswith("the table cannot be read: DynamoDB did not answer")
 
 
 def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) -> None:
@@ -147,14 +152,14 @@ def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) ->
     with fleet(settled, [settled.id]):
         (said,) = listed(settled)["clusters"]
     status = settled.operate("status")
-    assert said["order"] == status["addresses"][0]["order"]
-    assert said["order"]["id"] == "ops-1"
+    assert said["request"] == status["addresses"][0]["request"]
+    assert said["request"]["id"] == "ops-1"
     assert (said["paused_until"], said["paused_until_ms"]) == (
         status["paused_until"],
         status["paused_until_ms"],
     )
     assert said["problems"] == [{**each, "since_ms": ANY} for each in status["problems"]]
-    order, pause = said["needs"]
+    order, pause = format_problems(said)
     assert order.startswith(f"{settled.id}: the service is being moved to n2")
     assert "Paused by alice: “a drill”." in pause
 
@@ -163,11 +168,11 @@ def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) ->
 def test_a_limit_that_is_none_is_refused(settled: Cluster, limit: Any) -> None:
     answer = listed(settled, limit=limit)
     assert answer["outcome"] == "refused"
-    assert "it is a whole number from 1 to 10000" in answer["sentence"]
+    assert "it is a whole number from 1 to 10000" in answer["message"]
 
 
 def test_the_limit_cuts_the_best_off(settled: Cluster) -> None:
     with fleet(settled, ["a", "b", "c"], {"c": nobody}):
         answer = listed(settled, limit=1)
     assert [c["cluster"] for c in answer["clusters"]] == ["c"]
-    assert answer["left_out"] == 2
+    assert answer["omitted"] == 2

@@ -34,7 +34,7 @@ def test_an_order_is_carried_out_while_paused(cluster: Cluster) -> None:
 
 def test_a_pause_ends_by_itself(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 5})
+    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
     local.hear(cluster.report("n1", cause="release"))
     local.hear(cluster.claims("n2", lost=()), after_seconds=299)
     assert cluster.world.holder() == "n1"
@@ -44,7 +44,7 @@ def test_a_pause_ends_by_itself(cluster: Cluster, local: Local) -> None:
 
 def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    pause = {"verb": "pause", "cluster": cluster.id}
+    pause = {"action": "pause", "cluster": cluster.id}
     long = local.operate({**pause, "minutes": 120})
     before = cluster.table()
     local.wait(60)
@@ -56,45 +56,45 @@ def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Loca
     )
     assert cluster.table() == before
     longer = local.operate({**pause, "minutes": 180})
-    assert longer["sentence"].endswith(
+    assert longer["message"].endswith(
         f"; it was paused until {format_timestamp(long['until_ms'])} before"
     )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
-    local.operate({"verb": "resume", "cluster": cluster.id})
-    assert "before" not in local.operate({**pause, "minutes": 1})["sentence"]
+    local.operate({"action": "resume", "cluster": cluster.id})
+    assert "before" not in local.operate({**pause, "minutes": 1})["message"]
     local.wait(61)
-    assert "before" not in local.operate({**pause, "minutes": 1})["sentence"], "it has ended"
+    assert "before" not in local.operate({**pause, "minutes": 1})["message"], "it has ended"
 
 
 def test_what_ends_nothing_says_so(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    assert "was not paused" in cluster.operate("resume")["sentence"]
+    assert "was not paused" in cluster.operate("resume")["message"]
 
 
 def test_a_pause_says_who_and_status_has_what_it_replaced(
     cluster: Cluster, local: Local, inspection: Inspection
 ) -> None:
     local.settle_on_n1(cluster)
-    pause = {"verb": "pause", "cluster": cluster.id}
+    pause = {"action": "pause", "cluster": cluster.id}
     first = local.operate({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
     second = local.operate({**pause, "minutes": 60, "by": "alice"})
-    status = local.operate({"verb": "status", "cluster": cluster.id})
-    assert status["sentence"].endswith(" UTC. Paused by alice.")
+    status = local.operate({"action": "status", "cluster": cluster.id})
+    assert status["message"].endswith(" UTC. Paused by alice.")
     assert status["paused_by"] == "by alice"
-    assert status["pause_replaced"] == f"until {first['until']} (by bob: “kernel”)"
+    assert status["replaced_pause"] == f"until {first['until']} (by bob: “kernel”)"
     (check,) = [
         check
-        for check in inspection.doctor({"verb": "doctor", "cluster": cluster.id})["checks"]
+        for check in inspection.doctor({"action": "doctor", "cluster": cluster.id})["checks"]
         if check["check"] == "pause"
     ]
-    assert check["sentence"] == status["sentence"]
+    assert check["message"] == status["message"]
     with pytest.raises(RefusedError, match=r"until .* \(by alice\) already"):
         local.operate({**pause, "minutes": 1})
-    resumed = local.operate({"verb": "resume", "cluster": cluster.id, "by": "carol"})
-    assert resumed["sentence"].endswith(
+    resumed = local.operate({"action": "resume", "cluster": cluster.id, "by": "carol"})
+    assert resumed["message"].endswith(
         f"its pause (by alice) would have ended at {second['until']}"
     )
-    status = local.operate({"verb": "status", "cluster": cluster.id})
-    assert (status["paused_until"], status["paused_by"], status["pause_replaced"]) == (None,) * 3
+    status = local.operate({"action": "status", "cluster": cluster.id})
+    assert (status["paused_until"], status["paused_by"], status["replaced_pause"]) == (None,) * 3
     local.operate({**pause, "minutes": 1})
     assert (cluster.snapshot.paused_by, cluster.snapshot.replaced_pause) == ("", "")

@@ -30,13 +30,13 @@ class TestHistory:
         cluster.local.switch_over(cluster)
         answer = cluster.operate("history")
         assert (answer["outcome"], answer["cluster"]) == ("ok", cluster.id)
-        followed, moved, accepted, first = answer["lines"]
-        assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "note", 1)
+        followed, moved, accepted, first = answer["entries"]
+        assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "update", 1)
         at_ms = int(datetime.fromisoformat(followed["at"]).timestamp()) * 1000
-        assert answer["sentence"] == f"{format_time(at_ms)}: {followed['sentence']}"
-        assert (followed["rule"], followed["kind"], followed["term"]) == ("R020", "note", 2)
+        assert answer["message"] == f"{format_time(at_ms)}: {followed['message']}"
+        assert (followed["rule"], followed["kind"], followed["term"]) == ("R020", "update", 2)
         assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
-        assert moved["sentence"] == (
+        assert moved["message"] == (
             f"n2 gets {cluster.public_ip} (eip) under term 2: an operator ordered it (order ops-1)"
         )
         assert (first["rule"], first["term"], first["resource"]) == ("R050", 1, "eip")
@@ -47,7 +47,7 @@ class TestHistory:
         cluster.local.switch_over(cluster)
         since = aws.journal.now()
         answer = cluster.operate("history", limit=1)
-        assert [line["term"] for line in answer["lines"]] == [2]
+        assert [line["term"] for line in answer["entries"]] == [2]
         made = [call.operation for call in cluster.calls(since, "Api")]
         assert made == ["GetItem", "Query"]
 
@@ -61,7 +61,7 @@ class TestPlan:
         answer = inspection.plan({"cluster": cluster.id, "node": node})
         assert (answer["outcome"], answer["node"]) == ("ok", node)
         (address,) = answer["addresses"]
-        assert answer["sentence"] == address["sentence"]
+        assert answer["message"] == address["message"]
         return dict(address)
 
     def test_of_the_holder_is_what_the_rules_would_do(
@@ -75,8 +75,8 @@ class TestPlan:
         (address,) = answer["addresses"]
         assert (address["from"], address["to"], address["rule"]) == ("n1", "n2", "R070")
         moves = f"{cluster.public_ip} (eip) moves to n2"
-        assert address["sentence"] == f"if n1 fails now, {moves}; Pacemaker starts eip on n2"
-        assert address["why_not"] == []
+        assert address["message"] == f"if n1 fails now, {moves}; Pacemaker starts eip on n2"
+        assert address["reasons"] == []
         assert cluster.table() == before
         assert cluster.moves(since) == []
 
@@ -95,7 +95,7 @@ class TestPlan:
         local.settle_on_n1(cluster)
         address = self.plan(inspection, cluster, "n2")
         assert (address["to"], address["rule"]) == (None, None)
-        assert address["sentence"] == (
+        assert address["message"] == (
             f"if n2 fails now, {cluster.public_ip} (eip) stays with n1; "
             "whether Pacemaker keeps eip running there without n2 is not checked"
         )
@@ -107,18 +107,18 @@ class TestPlan:
         local.hear(cluster.stands_by("n2", failing=("disk full",)))
         address = self.plan(inspection, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
-        assert address["why_not"] == ["n2 is unhealthy: its agent reports “disk full”"]
+        assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
 
     def test_of_a_paused_cluster_is_that_nobody_would_serve_since_it_is_paused(
         self, cluster: Cluster, local: Local, inspection: Inspection
     ) -> None:
         local.settle_on_n1(cluster)
-        local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 60})
+        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60})
         address = self.plan(inspection, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
         nobody = f"nobody would serve with {cluster.public_ip} (eip): {cluster.id} is paused"
-        assert address["sentence"].startswith(f"if n1 fails now, {nobody}; ")
-        assert address["why_not"] == [f"{cluster.id} is paused"]
+        assert address["message"].startswith(f"if n1 fails now, {nobody}; ")
+        assert address["reasons"] == [f"{cluster.id} is paused"]
 
     def test_does_not_count_on_a_standby_that_a_peer_has_just_lost(
         self, cluster: Cluster, local: Local, inspection: Inspection
@@ -127,7 +127,7 @@ class TestPlan:
         local.hear(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # lost 2 s ago
         address = self.plan(inspection, cluster)
         lost = "n2 has not reported since n1 lost contact with it"
-        assert (address["to"], address["why_not"]) == (None, [lost])
+        assert (address["to"], address["reasons"]) == (None, [lost])
 
     def test_does_not_promise_what_ec2_refused_at_the_last_look(
         self, cluster: Cluster, local: Local, inspection: Inspection
@@ -140,8 +140,8 @@ class TestPlan:
         )
         writable(inspection.reader).save_check(cluster.id, CheckResult({"eip": word}))
         address = self.plan(inspection, cluster)
-        assert (address["to"], address["why_not"]) == ("n2", [why])
-        assert f"moves to n2, but {why}; " in address["sentence"]
+        assert (address["to"], address["reasons"]) == ("n2", [why])
+        assert f"moves to n2, but {why}; " in address["message"]
 
     def test_chooses_the_better_one_of_two_by_the_rules_own_order(
         self, new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection

@@ -1,4 +1,4 @@
-"""The operator's verb `forget`, and names that more than one node says."""
+"""The operator's verb `remove-node`, and names that more than one node says."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MOST = 2**53 - 1
 
 
 def forget(local: Local, cluster: Cluster, node: str, **more: Any) -> dict[str, Any]:
-    return local.operate({"verb": "forget", "cluster": cluster.id, "node": node, **more})
+    return local.operate({"action": "remove-node", "cluster": cluster.id, "node": node, **more})
 
 
 def as_n2(report: NodeReport) -> NodeReport:
@@ -38,12 +38,12 @@ class TestForget:
             local.hear(cluster.stands_by("n2", incarnation=2))
         node = "n2" if by_name else cluster.instance("n2")
         answer = forget(local, cluster, node, by="alice", reason="its clock was ahead")
-        assert answer["outcome"] == "forgotten"
-        assert cluster.instance("n2") in answer["sentence"]
+        assert answer["outcome"] == "removed"
+        assert cluster.instance("n2") in answer["message"]
         assert cluster.instance("n2") not in cluster.snapshot.nodes
-        (line,) = cluster.history("note")
-        assert line["sentence"]["S"] == (
-            f"forget: {answer['sentence']} (by alice: “its clock was ahead”)"
+        (line,) = cluster.history("update")
+        assert line["message"]["S"] == (
+            f"remove-node: {answer['message']} (by alice: “its clock was ahead”)"
         )
         local.hear(cluster.stands_by("n2", incarnation=2))
         report = cluster.snapshot.nodes[cluster.instance("n2")].report
@@ -58,7 +58,7 @@ class TestForget:
         local.wait(3_600)
         for report in (three.runs("n1"), three.stands_by("n2")):
             local.hear(report)
-        assert "n3 stopped reporting" in inspection.doctor({"cluster": three.id})["sentence"]
+        assert "n3 stopped reporting" in inspection.doctor({"cluster": three.id})["message"]
         forget(local, three, "n3")
         assert inspection.doctor({"cluster": three.id})["outcome"] == "ok"
         assert cluster.id != three.id
@@ -67,9 +67,9 @@ class TestForget:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): `failover` or `move` it"):
+        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): `failover` or `move-ip` it"):
             forget(local, cluster, "n1")
-        order = {"verb": "switchover", "cluster": cluster.id, "holder": "n1", "target": "n2"}
+        order = {"action": "switchover", "cluster": cluster.id, "active_node": "n1", "target": "n2"}
         local.operate({**order, "request_id": "ops-1"})
         before = cluster.table()
         with pytest.raises(RefusedError, match=r"order ops-1 is to move .* to n2"):
@@ -91,11 +91,11 @@ class TestANameThatTwoNodesSay:
     @pytest.mark.parametrize(
         "request_",
         [
-            {"verb": "failover", "target": "n2"},
-            {"verb": "move", "target": "n2"},
-            {"verb": "forget", "node": "n2"},
+            {"action": "failover", "target": "n2"},
+            {"action": "move-ip", "target": "n2"},
+            {"action": "remove-node", "node": "n2"},
         ],
-        ids=["failover", "move", "forget"],
+        ids=["failover", "move-ip", "remove-node"],
     )
     def test_is_refused_with_the_instances(
         self, cluster: Cluster, local: Local, request_: dict[str, str]
@@ -123,14 +123,14 @@ class TestANameThatTwoNodesSay:
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
         said = f"{ids} both report as n2"
         local.hear(cluster.stands_by("n2"))
-        assert said in inspection.doctor({"cluster": cluster.id})["sentence"]
+        assert said in inspection.doctor({"cluster": cluster.id})["message"]
         local.wait(60)
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
-        assert said not in inspection.doctor({"cluster": cluster.id})["sentence"]
+        assert said not in inspection.doctor({"cluster": cluster.id})["message"]
 
     def test_costs_the_evidence_no_record(self, cluster: Cluster, local: Local) -> None:
-        local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 1})
-        evidence = cluster.history("note")[-1]["evidence"]["S"]
+        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 1})
+        evidence = cluster.history("update")[-1]["evidence"]["S"]
         for node in cluster.world.nodes.values():
             assert f'"{node.instance_id}":{{"node":"n' in evidence

@@ -23,7 +23,7 @@ Ask = Callable[..., str]
 def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
     """Gives order ops-1, and its outcome; each of these reports comes while the function sleeps."""
     local.settle_on_n1(cluster)
-    request = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
+    request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
 
     def invoke(*reports: NodeReport) -> str:
         coming = list(reports)
@@ -69,8 +69,8 @@ def test_while_all_nodes_are_silent(ask: Ask, local: Local) -> None:
 @pytest.mark.parametrize(
     ("request_", "why"),
     [
-        ({"verb": "cancel"}, "it is cancelled"),
-        ({"verb": "failover", "target": "n1"}, "o replaces it"),
+        ({"action": "cancel"}, "it is cancelled"),
+        ({"action": "failover", "target": "n1"}, "o replaces it"),
     ],
 )
 def test_what_another_operator_did(

@@ -42,7 +42,7 @@ def test_a_ban_makes_doctor_ill_and_its_end_makes_it_well(
 ) -> None:
     heard(cluster, local, **BANNED)
     answer = inspection.doctor({"cluster": cluster.id})
-    assert (answer["outcome"], COULD_NOT in answer["sentence"]) == ("problems", True)
+    assert (answer["outcome"], COULD_NOT in answer["message"]) == ("problems", True)
     local.hear(cluster.stands_by("n2"))
     assert inspection.doctor({"cluster": cluster.id})["outcome"] == "ok"
 
@@ -53,9 +53,9 @@ def test_a_plan_tells_that_nobody_would_serve(
     heard(cluster, local, **BANNED)
     address = plan(inspection, cluster)
     assert (address["to"], address["rule"]) == (None, "R999")
-    assert (address["pacemaker"], address["why_not"]) == ({"n2": ""}, [COULD_NOT])
+    assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [COULD_NOT])
     nobody = f"nobody would serve with {cluster.public_ip} (eip): {COULD_NOT}"
-    assert address["sentence"] == f"if n1 fails now, {nobody}; Pacemaker starts eip nowhere"
+    assert address["message"] == f"if n1 fails now, {nobody}; Pacemaker starts eip nowhere"
 
 
 def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
@@ -64,8 +64,8 @@ def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
     heard(cluster, local, **UNASKED)
     address = plan(inspection, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
-    assert "no node has said where Pacemaker starts eip" in address["sentence"]
-    assert address["why_not"] == ["n2 has not said yet what Pacemaker would do with eip"]
+    assert "no node has said where Pacemaker starts eip" in address["message"]
+    assert address["reasons"] == ["n2 has not said yet what Pacemaker would do with eip"]
 
 
 def test_a_plan_follows_pacemaker_where_the_rules_would_prefer_another_node(
@@ -88,9 +88,9 @@ def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
     heard(cluster, local, next_node="n3", could_run=False)
     address = plan(inspection, cluster)
     assert address["to"] is None
-    assert address["sentence"].startswith("if n1 fails now, nobody would serve with ")
-    assert address["sentence"].endswith("; Pacemaker starts eip on n3")
-    assert "n3 is tagged nofailover" in address["why_not"]
+    assert address["message"].startswith("if n1 fails now, nobody would serve with ")
+    assert address["message"].endswith("; Pacemaker starts eip on n3")
+    assert "n3 is tagged nofailover" in address["reasons"]
 
 
 def test_a_plan_tells_that_the_nodes_differ(
@@ -101,7 +101,7 @@ def test_a_plan_tells_that_the_nodes_differ(
     local.hear(cluster.stands_by("n3"))
     assert (
         "the nodes differ on where Pacemaker starts eip (n2 says n2, n3 says n3)"
-        in plan(inspection, cluster)["sentence"]
+        in plan(inspection, cluster)["message"]
     )
 
 

@@ -19,14 +19,14 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     before, since = cluster.table(), aws.journal.now()
     status = cluster.operate("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
-    assert status["sentence"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
+    assert status["message"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
     assert (status["severity"], status["state"], status["problems"]) == (None, "ok", [])
     assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]
-    assert (address["resource"], address["public_ip"]) == ("eip", cluster.public_ip)
-    assert (address["holder"], address["holder_instance"]) == ("n1", cluster.instance("n1"))
+    assert (address["resource"], address["address"]) == ("eip", cluster.public_ip)
+    assert (address["active_node"], address["active_instance"]) == ("n1", cluster.instance("n1"))
     assert (address["term"], address["phase"], address["granted_by"]) == (1, "settled", "R050")
-    assert (address["order"], address["split_brain"]) == (None, False)
+    assert (address["request"], address["split_brain"]) == (None, False)
     assert address["now"]["rule"] == "R999"
     n1, n2 = sorted(status["nodes"], key=lambda node: str(node["node"]))
     assert (n1["node"], n1["instance"]) == ("n1", cluster.instance("n1"))
@@ -39,30 +39,30 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
 
 def test_says_until_when_the_cluster_is_paused(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    paused = local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 5})
-    status = local.operate({"verb": "status", "cluster": cluster.id})
+    paused = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
+    status = local.operate({"action": "status", "cluster": cluster.id})
     assert (status["paused_until_ms"], status["paused_until"]) == (
         paused["until_ms"],
         paused["until"],
     )
-    assert status["sentence"].startswith(f"{cluster.id}: automatic failover is paused until ")
-    assert f"{paused['until'][11:16]} UTC" in status["sentence"]
+    assert status["message"].startswith(f"{cluster.id}: automatic failover is paused until ")
+    assert f"{paused['until'][11:16]} UTC" in status["message"]
 
 
 def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    order = {"cluster": cluster.id, "holder": "n1", "target": "n2", "request_id": "ops-1"}
-    local.operate({"verb": "switchover", **order})
+    order = {"cluster": cluster.id, "active_node": "n1", "target": "n2", "request_id": "ops-1"}
+    local.operate({"action": "switchover", **order})
     issued_ms = local.now_ms
-    (address,) = local.operate({"verb": "status", "cluster": cluster.id})["addresses"]
-    assert address["order"] == {
+    (address,) = local.operate({"action": "status", "cluster": cluster.id})["addresses"]
+    assert address["request"] == {
         "id": "ops-1",
         "target": "n2",
         "force": False,
         "issued": format_timestamp(issued_ms),
         "until": format_timestamp(issued_ms + ORDER_MS),
     }
-    assert datetime.fromisoformat(address["order"]["until"]).tzinfo is not None
+    assert datetime.fromisoformat(address["request"]["until"]).tzinfo is not None
 
 
 def test_does_not_say_that_an_address_is_where_it_only_goes(
@@ -72,9 +72,9 @@ def test_does_not_say_that_an_address_is_where_it_only_goes(
     aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
     local.hear(cluster.stands_by("n1"))
     local.hear(cluster.claims("n2", lost=(), public_ips=()))
-    status = local.operate({"verb": "status", "cluster": cluster.id})
+    status = local.operate({"action": "status", "cluster": cluster.id})
     assert status["addresses"][0]["phase"] == "moving"
-    assert f"EC2 refuses to move {cluster.public_ip} to n2" in status["sentence"]
+    assert f"EC2 refuses to move {cluster.public_ip} to n2" in status["message"]
 
 
 def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, local: Local) -> None:
@@ -84,15 +84,15 @@ def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, loc
     local.hear(cluster.report("n1", state="failed", for_ms=7_000), after_seconds=5)
     local.wait(60)
     local.hear(cluster.runs("n1", state="stopped", for_ms=30_000))
-    status = local.operate({"verb": "status", "cluster": cluster.id})
+    status = local.operate({"action": "status", "cluster": cluster.id})
     down, silent = status["problems"]
     assert (status["severity"], status["state"]) == ("critical", "down")
-    assert status["sentence"] == (
+    assert status["message"] == (
         f"DOWN: nobody serves {cluster.id} ({cluster.public_ip}). "
         "n1 does not run eip. n2 stopped reporting 65 s ago."
     )
     assert local.now_ms - down["since_ms"] == 30_100
-    assert (silent["about"], silent["cause"]) == (cluster.instance("n2"), down["key"])
+    assert (silent["subject"], silent["cause"]) == (cluster.instance("n2"), down["key"])
 
 
 def test_a_node_that_another_one_lost_is_silent_before_its_last_report_is_old(
@@ -100,5 +100,5 @@ def test_a_node_that_another_one_lost_is_silent_before_its_last_report_is_old(
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.stands_by("n2", lost=("n1",)), after_seconds=3)  # lost 2 s ago
-    nodes = local.operate({"verb": "status", "cluster": cluster.id})["nodes"]
+    nodes = local.operate({"action": "status", "cluster": cluster.id})["nodes"]
     assert {node["node"]: node["silent"] for node in nodes} == {"n1": True, "n2": False}

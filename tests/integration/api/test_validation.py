@@ -20,8 +20,8 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VERBS = (
-    "cancel, doctor, failover, forget, history, leave, list, move, pause, "
-    "plan, resume, silence, status, switchover"
+    "cancel, doctor, failover, history, leave, list, move-ip, pause, "
+    "plan, remove-node, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
 A_TIME = "it is a time like 2026-11-22T23:00:00Z"
@@ -62,10 +62,10 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
         ("doctor", {}, "cluster"),
         ("resume", {}, "by, cluster, reason"),
         ("pause", {"minutes": 1}, "by, cluster, minutes, reason, until"),
-        ("cancel", {}, "by, cluster, order, reason, resource"),
-        ("forget", {"node": "n2"}, "by, cluster, node, reason"),
+        ("cancel", {}, "by, cluster, reason, request, resource"),
+        ("remove-node", {"node": "n2"}, "by, cluster, node, reason"),
         ("leave", {}, "by, cluster, dry_run, gone, reason"),
-        ("move", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
+        ("move-ip", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
     ],
 )
 def test_no_verb_takes_a_field_that_it_does_not_know(
@@ -91,30 +91,30 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
     ("payload", "problems"),
     [
         (
-            {"verb": "pause", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
+            {"action": "pause", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
             ["until is given beside minutes: only one can say when it ends"],
         ),
         (
-            {"verb": "history", "limit": 101},
+            {"action": "history", "limit": 101},
             [
                 "limit is 101: it is a whole number from 1 to 100",
                 "cluster is missing: it names the cluster",
             ],
         ),
         (
-            {"verb": "plan", "cluster": "web"},
+            {"action": "plan", "cluster": "web"},
             ["node is missing: it names the node that would fail"],
         ),
         (
-            {"verb": "doctor", "cluster": "<b>"},
+            {"action": "doctor", "cluster": "<b>"},
             [f"cluster is '<b>': it names the cluster, {NAME}"],
         ),
         (
-            {"verb": "switchover", "cluster": "web", "target": "n2", "wait_seconds": 16},
+            {"action": "switchover", "cluster": "web", "target": "n2", "wait_seconds": 16},
             ["wait_seconds is 16: it is a whole number from 0 to 15"],
         ),
         (
-            {"verb": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
+            {"action": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
             [
                 f"target is '': it names the node that is to get the address, {NAME}",
                 "force is 'yes': it is true or false",
@@ -123,28 +123,28 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             ],
         ),
         (
-            {"verb": "failover", "cluster": "web", "target": "n2", "request_id": {}},
+            {"action": "failover", "cluster": "web", "target": "n2", "request_id": {}},
             [f"request_id is {{}}: it names this order, {NAME}"],
         ),
         (
-            {"verb": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
+            {"action": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
             [
                 "by is 'a\\n': it names who asks, at most 120 printable ASCII characters",
                 f"reason is '{'x' * 47}...: it says why, at most 120 printable ASCII characters",
             ],
         ),
         (
-            {"verb": "pause", "cluster": "web", "minutes": 10**9},
+            {"action": "pause", "cluster": "web", "minutes": 10**9},
             ["minutes is 1000000000: it is a whole number from 1 to 10080"],
         ),
         (
-            {"verb": "pause", "cluster": "web"},
+            {"action": "pause", "cluster": "web"},
             ["minutes is missing: it is a whole number from 1 to 10080"],
         ),
         (
-            {"verb": "cancel", "resource": "<b>", "x": 1},
+            {"action": "cancel", "resource": "<b>", "x": 1},
             [
-                "cancel does not know 'x': it knows by, cluster, order, reason, resource",
+                "cancel does not know 'x': it knows by, cluster, reason, request, resource",
                 f"resource is '<b>': it names Pacemaker's resource, {NAME}",
                 "cluster is missing: it names the cluster",
             ],
@@ -164,27 +164,27 @@ def test_all_that_is_wrong_with_a_request_is_said_at_once(
         ([], "missing"),
         ("failover", "missing"),
         ({}, "missing"),
-        ({"verb": "stop"}, "'stop'"),
-        ({"verb": [1]}, "[1]"),
+        ({"action": "stop"}, "'stop'"),
+        ({"action": [1]}, "[1]"),
     ],
 )
 def test_an_unknown_verb_is_repeated_with_the_known_ones(
     aws: EmbeddedAws, payload: Any, what: str
 ) -> None:
     reason = refused(aws.invoke("Api", payload).result)
-    assert reason == f"the verb is {what}: it is one of {VERBS}"
+    assert reason == f"the action is {what}: it is one of {VERBS}"
 
 
 class TestPauseUntil:
     def test_a_time_is_as_good_as_minutes(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         until = datetime.fromtimestamp((local.now_ms + 90_100) / 1000, UTC)
-        request = {"verb": "pause", "cluster": cluster.id, "until": until.isoformat()}
+        request = {"action": "pause", "cluster": cluster.id, "until": until.isoformat()}
         answer = local.operate(request)
         assert answer["until_ms"] == int(until.timestamp() * 1000)
         assert datetime.fromisoformat(answer["until"]) == until
         assert cluster.snapshot.paused_until_ms == answer["until_ms"]
-        assert "paused for 2 min" in answer["sentence"]
+        assert "paused for 2 min" in answer["message"]
 
     @pytest.mark.parametrize(
         ("until", "why"),
@@ -204,7 +204,7 @@ class TestPauseUntil:
     ) -> None:
         local.settle_on_n1(cluster)
         local.now_ms = 1_795_352_400_000
-        request = {"verb": "pause", "cluster": cluster.id, "until": until}
+        request = {"action": "pause", "cluster": cluster.id, "until": until}
         with pytest.raises(RefusedError) as refusal:
             operate(local.arbiter, request, "request-1")
         assert str(refusal.value) == f"until is {format_untrusted(until)}{why}"

@@ -54,23 +54,23 @@ def asked_while_busy(
 @pytest.mark.parametrize(
     ("request_", "outcome"),
     [
-        ({"verb": "switchover", "holder": "n1", "target": "n2"}, "accepted"),
-        ({"verb": "pause", "minutes": 5}, "paused"),
-        ({"verb": "forget", "node": "n2"}, "forgotten"),
+        ({"action": "switchover", "active_node": "n1", "target": "n2"}, "accepted"),
+        ({"action": "pause", "minutes": 5}, "paused"),
+        ({"action": "remove-node", "node": "n2"}, "removed"),
     ],
-    ids=lambda value: value["verb"] if isinstance(value, dict) else "",
+    ids=lambda value: value["action"] if isinstance(value, dict) else "",
 )
 def test_a_verb_that_others_came_before_is_carried_out_once(
     cluster: Cluster, local: Local, request_: dict[str, Any], outcome: str
 ) -> None:
     assert asked_while_busy(local, cluster, 3, request_)["outcome"] == outcome
-    lines = [line["sentence"]["S"] for line in cluster.history("note")]
-    assert len([line for line in lines if line.startswith(request_["verb"])]) == 1
+    lines = [line["message"]["S"] for line in cluster.history("update")]
+    assert len([line for line in lines if line.startswith(request_["action"])]) == 1
 
 
 def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, local: Local) -> None:
-    pause = {"verb": "pause", "cluster": cluster.id, "minutes": 5}
-    resume = {"verb": "resume"}
+    pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
+    resume = {"action": "resume"}
     assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
     local.operate(pause)
     assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
@@ -85,5 +85,5 @@ def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, loc
 
 def test_it_gives_up_where_others_never_cease(cluster: Cluster, local: Local) -> None:
     with pytest.raises(RefusedError, match="the state changed meanwhile and nothing was done"):
-        asked_while_busy(local, cluster, TRIES, {"verb": "failover", "target": "n2"})
+        asked_while_busy(local, cluster, TRIES, {"action": "failover", "target": "n2"})
     assert cluster.holder == "n1"

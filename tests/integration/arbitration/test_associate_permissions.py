@@ -35,7 +35,7 @@ def untag(cluster: Cluster, *what: str) -> None:
 
 def rehearsed_and_moved(cluster: Cluster) -> tuple[bool, bool]:
     """Whether the deployed functions say that n2 could have the address, and whether it gets it."""
-    says = cluster.operate("doctor")["sentence"]
+    says = cluster.operate("doctor")["message"]
     n2 = cluster.world.nodes["n2"]
     assert says.endswith(f"{n2.instance_id} {n2.interface_id}") == (UNAUTHORIZED in says)
     cluster.say(cluster.stands_by("n1"))
@@ -68,7 +68,7 @@ def test_a_node_with_several_interfaces_needs_the_tag_on_its_interface(
     cluster.say(cluster.stands_by("n2", incarnation=int(time.time())))
     assert cluster.snapshot.nodes[n2].has_multiple_interfaces
     untag(cluster, *(() if is_tagged else ("interface",)))
-    assert (UNAUTHORIZED not in cluster.operate("doctor")["sentence"]) == is_tagged
+    assert (UNAUTHORIZED not in cluster.operate("doctor")["message"]) == is_tagged
 
 
 def test_an_address_of_another_stack_is_refused_by_either_name(cluster: Cluster) -> None:
@@ -81,7 +81,7 @@ def test_an_address_of_another_stack_is_refused_by_either_name(cluster: Cluster)
 def test_the_doctor_waits_for_a_dry_run_as_long_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.times, cluster.aws.guesses.dry_runs_are_slow = Times((2.5,)), True
-    assert "did not answer" not in cluster.operate("doctor")["sentence"]
+    assert "did not answer" not in cluster.operate("doctor")["message"]
 
 
 class FakeEc2:

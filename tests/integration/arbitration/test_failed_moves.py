@@ -115,7 +115,7 @@ def test_ec2_refuses_for_long_and_a_report_two_seconds_later_resumes_the_same_gr
     assert local.told.of("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
-    first, second = (line["sentence"]["S"] for line in cluster.history("grant"))
+    first, second = (line["message"]["S"] for line in cluster.history("grant"))
     assert first.startswith("R050: ")
     assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip) under term 2: n1 stopped")
     assert second.endswith(" s) (not done at once: RequestLimitExceeded)"), "though it was resumed"

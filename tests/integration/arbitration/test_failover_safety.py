@@ -103,7 +103,7 @@ def test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit(
     cluster: Cluster, local: Local
 ) -> None:
     claim = local.n1_dies(cluster)
-    pause = {"verb": "pause", "cluster": cluster.id, "minutes": 5}
+    pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
     with after_next_write(local, lambda: local.operate(pause)):
         local.hear(claim)
     assert cluster.world.holder() == "n1"
@@ -133,7 +133,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
     The move starts from an operator's request, because that function has enough time left for the
     call. Only the deadline of the move can prevent it.
     """
-    local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 5})
+    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
     local.hear(cluster.stands_by("n1", cause="release"))
     local.hear(cluster.keeps_claiming("n2", lost=()))
     stalls = [4.0]
@@ -143,7 +143,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
             local.wait(stalls.pop())
 
     with client_hook(local, "after-call.dynamodb.UpdateItem", stall_after_the_grant):
-        local.operate({"verb": "resume", "cluster": cluster.id})
+        local.operate({"action": "resume", "cluster": cluster.id})
     assert not stalls
     assert cluster.world.holder() == "n1"
 
@@ -184,19 +184,19 @@ def test_status_shows_a_failover_that_a_replica_has_not_received(
 ) -> None:
     with lagging_replica(cluster, local):
         local.hear(local.n1_dies(cluster))
-        status = local.operate({"verb": "status", "cluster": cluster.id})
+        status = local.operate({"action": "status", "cluster": cluster.id})
     assert cluster.world.holder() == "n2"
-    assert status["addresses"][0]["holder"] == "n2"
+    assert status["addresses"][0]["active_node"] == "n2"
 
 
 def test_history_shows_a_failover_that_a_replica_has_not_received(
     cluster: Cluster, local: Local
 ) -> None:
-    request = {"verb": "history", "cluster": cluster.id}
+    request = {"action": "history", "cluster": cluster.id}
     with lagging_replica(cluster, local):
-        before = local.operate(request)["lines"]
+        before = local.operate(request)["entries"]
         local.hear(local.n1_dies(cluster))
-        after = local.operate(request)["lines"]
+        after = local.operate(request)["entries"]
     assert len(after) > len(before)
 
 

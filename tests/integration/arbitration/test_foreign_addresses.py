@@ -63,10 +63,10 @@ def test_a_new_address_that_two_claim_stays_on_the_one_that_has_it(
 ) -> None:
     cluster.world.associate("n2")
     local.hear(cluster.stands_by("n1"))
-    local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 1})
+    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 1})
     local.hear(cluster.claims("n1", lost=("n2",)))
     local.hear(cluster.claims("n2"))
-    local.operate({"verb": "resume", "cluster": cluster.id})
+    local.operate({"action": "resume", "cluster": cluster.id})
     assert (cluster.holder, len(cluster.moves())) == ("n2", 1)
 
 
@@ -94,7 +94,7 @@ class TestWhoMayOnlyTag:
         assert asks(refused, "failed", 3_600) == IN_USE_ELSEWHERE
         assert asks(refused, seconds=12) == IN_USE_ELSEWHERE
         assert refused.world.holder() == "n1"
-        assert "outside this cluster" in inspection.doctor({"cluster": refused.id})["sentence"]
+        assert "outside this cluster" in inspection.doctor({"cluster": refused.id})["message"]
 
     @pytest.mark.usefixtures("_own_profiles")
     def test_gains_nothing_by_tagging_the_server_too(self, cluster: Cluster) -> None:

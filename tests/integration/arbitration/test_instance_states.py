@@ -46,7 +46,7 @@ def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
         "AssociateAddress"
     ) == 1
     (line,) = cluster.history("grant")[1:]
-    assert "EC2 says that n1 is" in line["sentence"]["S"]
+    assert "EC2 says that n1 is" in line["message"]["S"]
 
 
 def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Cluster) -> None:
@@ -160,11 +160,11 @@ def test_a_successor_under_the_same_name_takes_over_and_its_predecessor_is_forgo
     local.arbiter.on_instance_state(cluster.instance("n2"), "terminated", local.now_ms)
     local.hear(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
-    assert local.told.of("decided") == ["registered", "forgotten"]
+    assert local.told.of("decided") == ["registered", "removed"]
     local.hear(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
     assert cluster.world.holder() == "n3"
-    status = local.operate({"verb": "status", "cluster": cluster.id})
-    assert status["addresses"][0]["holder"] == "n2"
+    status = local.operate({"action": "status", "cluster": cluster.id})
+    assert status["addresses"][0]["active_node"] == "n2"
 
 
 def test_a_terminated_holder_is_not_forgotten_before_its_address_has_gone(

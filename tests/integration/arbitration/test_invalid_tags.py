@@ -90,7 +90,7 @@ def ill(local: Local, cluster: Cluster) -> str:
     reader = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
     inspection = Inspection(local.arbiter, reader, ec2=Ec2(local.ec2))
     answer = inspection.doctor({"cluster": cluster.id})
-    return "" if answer["outcome"] == "ok" else str(answer["sentence"])
+    return "" if answer["outcome"] == "ok" else str(answer["message"])
 
 
 class TestAnAddress:

@@ -62,8 +62,8 @@ def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
         watched.look(1)
     (told,) = [each.detail for each in watched.heard.said]
     assert told["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
-    assert told["why"].startswith("It is in the Corosync cluster drill")
-    assert told["sentence"] in local.operate({"verb": "doctor", "cluster": cluster.id})["sentence"]
+    assert told["details"].startswith("It is in the Corosync cluster drill")
+    assert told["message"] in local.operate({"action": "doctor", "cluster": cluster.id})["message"]
 
 
 def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_its_promise(
@@ -124,8 +124,8 @@ def test_its_own_word_gets_a_node_nothing_while_a_standby_knows_nothing_of_it(
     local.hear(cluster.stands_by("n2"))
     local.hear(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
-    planned = local.operate({"verb": "plan", "cluster": cluster.id, "node": "n1"})
-    assert "which no member confirms" in str(planned["addresses"][0]["why_not"])
+    planned = local.operate({"action": "plan", "cluster": cluster.id, "node": "n1"})
+    assert "which no member confirms" in str(planned["addresses"][0]["reasons"])
     local.hear(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
@@ -184,7 +184,7 @@ def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) ->
 
 
 def test_a_forgotten_node_keeps_no_new_one_out(cluster: Cluster, local: Local) -> None:
-    local.operate({"verb": "forget", "cluster": cluster.id, "node": "n2"})
+    local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
     terminate(cluster, local, "n1")
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"
@@ -194,7 +194,7 @@ def test_a_node_without_pacemaker_is_listed_though_nobody_has_met_it(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n3"))
-    problems = local.operate({"verb": "status", "cluster": cluster.id})["problems"]
-    assert [each["about"] for each in problems if each["kind"] == "unverified"] == [
+    problems = local.operate({"action": "status", "cluster": cluster.id})["problems"]
+    assert [each["subject"] for each in problems if each["kind"] == "unverified"] == [
         cluster.instance("n3")
     ]

@@ -61,10 +61,14 @@ def test_a_move_is_told_once_after_it_settled(
     cluster.say(cluster.claims("n2", lost=()))
     cluster.say(cluster.runs("n2"))
     (moved,) = told(bus, cluster)
-    assert (moved["from"]["node"], moved["holder"]["node"], moved["rule"]) == ("n1", "n2", "R061")
+    assert (moved["from"]["node"], moved["active_node"]["node"], moved["rule"]) == (
+        "n1",
+        "n2",
+        "R061",
+    )
     assert moved["term"] == 2
-    assert moved["sentence"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
-    assert moved["why"] == "Reason: n1 does not run it."
+    assert moved["message"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
+    assert moved["details"] == "Reason: n1 does not run it."
     operations = [call.operation for call in cluster.calls(since)]
     assert operations[-3:] == ["PutEvents", "Publish", "UpdateItem"], "before n2's next word"
     assert operations.count("PutEvents") == 1
@@ -90,7 +94,7 @@ def test_a_move_whose_reply_was_lost_is_told_though_it_is_found_done(
     talking.hear(cluster.claims("n2", lost=()))
     talking.hear(cluster.claims("n2", lost=()), after_seconds=11)
     (moved,) = told(bus, cluster, "Address Moved")
-    assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2")
+    assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
 
 
 class TestWhenTheBusIsAway:
@@ -106,7 +110,7 @@ class TestWhenTheBusIsAway:
         assert told(bus, cluster) == []
         (line,) = lines(granted, "ERROR")
         assert line["message"].startswith("'Address Moved' was not sent: ")
-        assert line["event_detail"]["sentence"].endswith("moved from n1 to n2.")
+        assert line["event_detail"]["message"].endswith("moved from n1 to n2.")
         counted = [found for found in metrics(granted) if found[0] == "EventsLost"]
         assert counted == [
             ("EventsLost", "Cluster", cluster.id, 1),

@@ -30,7 +30,7 @@ def test_a_node_that_may_cast_the_vote_is_not_forgotten(cluster: Cluster, local:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE))
     with pytest.raises(RefusedError, match="n1 has the third vote"):
-        local.operate({"verb": "forget", "cluster": cluster.id, "node": "n1"})
+        local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n1"})
 
 
 def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, local: Local) -> None:
@@ -46,5 +46,5 @@ def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, lo
         local.order(cluster, wait_seconds=0)
     assert local.order(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
     assert told(cluster, "n2") == KEPT
-    lines = local.operate({"verb": "history", "cluster": cluster.id})["lines"]
-    assert lines[0]["sentence"] == "n2 gets the third vote: an operator ordered it"
+    lines = local.operate({"action": "history", "cluster": cluster.id})["entries"]
+    assert lines[0]["message"] == "n2 gets the third vote: an operator ordered it"

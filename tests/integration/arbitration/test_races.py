@@ -209,7 +209,7 @@ class TestAnOrderBetweenGrantAndSettlement:
         Another node gets it only once the deadline of the move has passed.
         """
         answers = []
-        order = {"verb": verb, "cluster": cluster.id, "target": target}
+        order = {"action": verb, "cluster": cluster.id, "target": target}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
@@ -237,7 +237,7 @@ class TestAnOrderBetweenGrantAndSettlement:
     def test_for_another_node_wins_and_the_old_settlement_does_not_undo_it(
         self, cluster: Cluster, local: Local
     ) -> None:
-        assert self.moved_while(local, cluster, "move", "n1")["outcome"] == "moved"
+        assert self.moved_while(local, cluster, "move-ip", "n1")["outcome"] == "moved"
         assert "overtaken" in str(local.told)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
@@ -276,7 +276,7 @@ def long_running(local: Local) -> Arbiter:
 class TestACallThatEndsAfterANewerGrantIsSettled:
     def overtaken(self, local: Local, cluster: Cluster, *, then: Callable[[], object]) -> None:
         """A failover of dead n1 to n2 with a slow call, during which it is ordered back to n1."""
-        order = {"verb": "move", "cluster": cluster.id, "target": "n1"}
+        order = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
@@ -300,7 +300,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
         assert address.association_id == cluster.moves()[-1].association_id
         to = [m.to_instance for m in cluster.moves(since) if m.from_interface != m.to_interface]
         assert to[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
-        line = cluster.history("note")[-1]["sentence"]["S"]
+        line = cluster.history("update")[-1]["message"]["S"]
         assert line.endswith("but a call of term 2 ended late and took it away; it is put back")
         assert cluster.granted_terms() == [1, 2, 3]
         assert cluster.snapshot.outbox == ()
@@ -332,7 +332,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
         called, late_one_is_through = threading.Event(), threading.Event()
-        order = {"verb": "move", "cluster": cluster.id, "target": "n1"}
+        order = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         answers: list[dict[str, Any]] = []
 
         def waits() -> None:
@@ -361,5 +361,5 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
         assert [answer["outcome"] for answer in answers] == ["moved"]
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
-        line = cluster.history("note")[-1]["sentence"]["S"]
+        line = cluster.history("update")[-1]["message"]["S"]
         assert line.endswith("ended late and took it away; whoever moves it calls again")

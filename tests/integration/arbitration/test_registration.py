@@ -89,8 +89,8 @@ class TestAnElasticIpOfTheNodesOwn:
         own = self.given(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
         assert f"; n2 would lose its own Elastic IP {own}" in str(local.told)
-        status = local.operate({"verb": "status", "cluster": cluster.id})
-        assert [node["would_lose"] for node in status["nodes"]] == [[], [own]]
+        status = local.operate({"action": "status", "cluster": cluster.id})
+        assert [node["displaced_elastic_ips"] for node in status["nodes"]] == [[], [own]]
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
@@ -109,8 +109,8 @@ class TestAnElasticIpOfTheNodesOwn:
         own = self.given(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
         local.hear(cluster.stands_by("n1"))
-        for verb in ("move", "failover"):
-            request = {"verb": verb, "cluster": cluster.id, "target": "n2", "dry_run": True}
+        for verb in ("move-ip", "failover"):
+            request = {"action": verb, "cluster": cluster.id, "target": "n2", "dry_run": True}
             with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; `force`"):
                 local.operate(request)
             assert local.operate({**request, "force": True})["outcome"] == "would-move"

@@ -59,11 +59,11 @@ def test_what_a_person_put_on_the_primary_one_is_put_back_by_the_watch(
     watched.look()
     assert where(aws, second) == n1.private_ips[1]
     assert (second.holder, second.address.term) == ("n1", 1)
-    assert second.history("note")[0]["sentence"]["S"] == (
+    assert second.history("update")[0]["message"]["S"] == (
         f"R031: {second.public_ip} goes back to n1: "
         f"EC2 had it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
-    local.operate({"verb": "pause", "cluster": second.id, "minutes": 60})
+    local.operate({"action": "pause", "cluster": second.id, "minutes": 60})
     second.world.associate("n1")
     watched.look()
     assert where(aws, second) == n1.private_ips[0], "a person is at work"
@@ -89,13 +89,13 @@ LACKS = "has no private address number 1"
 def test_no_move_is_accepted_where_the_address_can_never_come(short: Cluster, local: Local) -> None:
     local.hear(short.stands_by("n1"))
     with pytest.raises(RefusedError, match=LACKS):
-        local.operate({"verb": "move", "cluster": short.id, "target": "n2", "force": True})
+        local.operate({"action": "move-ip", "cluster": short.id, "target": "n2", "force": True})
 
 
 def test_a_switchover_there_is_a_persons_word_that_pacemaker_brings_it_along(
     short: Cluster, local: Local
 ) -> None:
-    request = {"verb": "switchover", "cluster": short.id, "holder": "n1", "target": "n2"}
+    request = {"action": "switchover", "cluster": short.id, "active_node": "n1", "target": "n2"}
     with pytest.raises(RefusedError, match=f"n2 {LACKS}; `force`"):
         local.operate(request)
     assert local.operate({**request, "force": True})["outcome"] == "accepted"

@@ -63,7 +63,7 @@ def test_move_keeps_waiting_when_the_stopped_target_can_no_longer_tell(
     local.hear(unfinished.stands_by("n2"))
     local.hear(unfinished.stands_by("n2", state="unknown"))
     assert unfinished.world.holder() == "n1"
-    assert len(unfinished.history("note")) == 1, "the wait is recorded once"
+    assert len(unfinished.history("update")) == 1, "the wait is recorded once"
     local.hear(unfinished.claims("n2"))
     assert unfinished.world.holder() == "n2"
 
@@ -88,7 +88,7 @@ def test_manual_move_does_not_wait(
     local.settle_on_n1(cluster)
     local.wait(60)
     throttling = at_ec2("throttle")
-    local.operate({"verb": "move", "cluster": cluster.id, "target": "n2", "force": True})
+    local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
     throttling.clear()
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
     local.hear(cluster.stands_by("n2"), after_seconds=10)
@@ -100,11 +100,11 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     unfinished: Cluster, local: Local, verb: str
 ) -> None:
     local.hear(unfinished.stands_by("n2"), after_seconds=120)
-    problems = local.operate({"verb": verb, "cluster": unfinished.id})["problems"]
+    problems = local.operate({"action": verb, "cluster": unfinished.id})["problems"]
     assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
-    assert unfinished.instance("n2") not in [problem["about"] for problem in problems]
+    assert unfinished.instance("n2") not in [problem["subject"] for problem in problems]
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
@@ -132,7 +132,7 @@ def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
     if not metadata_shows_it:
         watched.look(1)
     assert cluster.address.phase is Phase.MOVING
-    assert local.operate({"verb": "status", "cluster": cluster.id})["severity"] == "critical"
+    assert local.operate({"action": "status", "cluster": cluster.id})["severity"] == "critical"
 
 
 def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(

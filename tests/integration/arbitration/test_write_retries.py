@@ -36,8 +36,8 @@ def lose(aws: EmbeddedAws) -> Callable[..., None]:
     return lose
 
 
-def told(cluster: Cluster, kind: str = "note") -> list[str]:
-    return [line["sentence"]["S"] for line in cluster.history(kind)]
+def told(cluster: Cluster, kind: str = "update") -> list[str]:
+    return [line["message"]["S"] for line in cluster.history(kind)]
 
 
 class TestOneLostReply:
@@ -46,11 +46,11 @@ class TestOneLostReply:
     ) -> None:
         local.settle_on_n1(cluster)
         lose()
-        answer = local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
+        answer = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
         assert answer["outcome"] == "paused"
         assert cluster.snapshot.paused_until_ms == answer["until_ms"]
         lose()
-        answer = local.operate({"verb": "resume", "cluster": cluster.id, **AUTHOR})
+        answer = local.operate({"action": "resume", "cluster": cluster.id, **AUTHOR})
         assert answer["outcome"] == "resumed"
         assert cluster.snapshot.paused_until_ms == 0
         paused, resumed = told(cluster)
@@ -71,9 +71,9 @@ class TestOneLostReply:
     ) -> None:
         local.settle_on_n1(cluster)
         lose()
-        answer = local.operate({"verb": "forget", "cluster": cluster.id, "node": "n2"})
-        assert answer["outcome"] == "forgotten"
-        assert [line.partition(":")[0] for line in told(cluster)] == ["forget"]
+        answer = local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
+        assert answer["outcome"] == "removed"
+        assert [line.partition(":")[0] for line in told(cluster)] == ["remove-node"]
 
     @pytest.mark.parametrize("reply", [1, 2, 3], ids=["report", "grant", "settlement"])
     def test_of_any_step_of_a_failover(
@@ -105,9 +105,9 @@ class TestNoReplyAtAll:
     ) -> None:
         local.settle_on_n1(cluster)
         lose(times=CLIENTS_ATTEMPTS)
-        answer = local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
+        answer = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
         assert answer["outcome"] == "unknown"
-        assert "pause may or may not have been done" in answer["sentence"]
+        assert "pause may or may not have been done" in answer["message"]
         # It was, and whoever handles the cluster later tells it.
         assert cluster.snapshot.paused_until_ms > local.now_ms
         local.hear(cluster.runs("n1"), after_seconds=10)
@@ -119,12 +119,12 @@ class TestNoReplyAtAll:
         self, cluster: Cluster, local: Local, lose: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        order = {"verb": "failover", "cluster": cluster.id, "target": "n2"}
+        order = {"action": "failover", "cluster": cluster.id, "target": "n2"}
         lose(times=CLIENTS_ATTEMPTS)
         answer = local.operate({**order, **AUTHOR}, "request-7")
-        assert (answer["outcome"], answer["order"]) == ("unknown", "request-7")
-        assert "may or may not have been accepted" in answer["sentence"]
-        again = local.operate({**order, "request_id": answer["order"]})
+        assert (answer["outcome"], answer["request"]) == ("unknown", "request-7")
+        assert "may or may not have been accepted" in answer["message"]
+        again = local.operate({**order, "request_id": answer["request"]})
         assert again["outcome"] == "accepted"
         local.hear(cluster.claims("n2", lost=()), after_seconds=10)
         assert (cluster.holder, cluster.address.term) == ("n2", 2)
@@ -135,13 +135,13 @@ class TestNoReplyAtAll:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.operate({"verb": "pause", "cluster": cluster.id, "minutes": 5})
+        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
         local.hear(local.n1_dies(cluster))
         on: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
         on["operation"] = "UpdateItem"
         aws.faults.set("slow", **on, seconds=0, times=1)
         aws.faults.set("throttle", **on)
-        assert local.operate({"verb": "resume", "cluster": cluster.id})["outcome"] == "resumed"
+        assert local.operate({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
         assert "left to the next report" in str(local.told)
         aws.faults.clear()
         local.hear(cluster.claims("n2", for_ms=4_000), after_seconds=1)
@@ -179,9 +179,9 @@ class TestAHistoryThatTakesNoLine:
         local.order(cluster, **AUTHOR)
         local.hear(cluster.claims("n2", lost=()))
         assert told(cluster) == []
-        grant, accepted, _ = inspection.tell_history({"cluster": cluster.id})["lines"]
+        grant, accepted, _ = inspection.tell_history({"cluster": cluster.id})["entries"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
-        assert accepted["sentence"].endswith(" (by alice: “kernel update”)")
+        assert accepted["message"].endswith(" (by alice: “kernel update”)")
 
 
 def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
@@ -191,10 +191,10 @@ def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
     local.wait(-0.1)  # `api` waits as long
     at = []
     for verb in ("pause", "resume"):
-        request = {"verb": verb, "cluster": cluster.id}
+        request = {"action": verb, "cluster": cluster.id}
         local.operate(request | ({"minutes": 1} if verb == "pause" else {}))
         at.append(local.now_ms)
         local.wait(-0.1)
     assert len(set(at)) == 1
-    lines = inspection.tell_history({"cluster": cluster.id})["lines"]
+    lines = inspection.tell_history({"cluster": cluster.id})["entries"]
     assert [line["rule"] for line in lines] == ["resume", "pause", "R050"]

@@ -105,8 +105,8 @@ class TestLooking:
 
     def test_a_script_gets_the_arbiters_own_answer(self, run: Run, web: Cluster) -> None:
         (address,) = run("status", web.id, "--json").answer["addresses"]
-        assert (address["holder"], address["public_ip"]) == ("n1", web.public_ip)
-        assert run("--json", "history", web.id).answer["lines"][0]["rule"]
+        assert (address["active_node"], address["address"]) == ("n1", web.public_ip)
+        assert run("--json", "history", web.id).answer["entries"][0]["rule"]
 
     def test_plan_takes_the_active_node_unless_one_is_named(self, run: Run, web: Cluster) -> None:
         assert run("plan", web.id, "--json").answer["node"] == "n1"
@@ -161,7 +161,7 @@ class TestMoving:
         assert f"Now: {web.public_ip} (eip) is on n1" in ran.err
         assert f"Then: Pacemaker would move {web.public_ip} (eip) from n1 to n2." in ran.err
         assert ran.status == 7
-        assert run("status", web.id, "--json").answer["addresses"][0]["order"] is None
+        assert run("status", web.id, "--json").answer["addresses"][0]["request"] is None
 
     def test_the_same_line_typed_twice_does_not_move_it_back(self, run: Run, web: Cluster) -> None:
         unnamed = run("failover", web.id, "--yes")
@@ -182,7 +182,7 @@ class TestMoving:
 
     def test_move_moves_the_address_and_the_history_knows_who(self, run: Run, web: Cluster) -> None:
         web.say(web.stands_by("n1"))
-        ran = run("move", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
+        ran = run("move-ip", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
         assert (ran.status, ran.answer["outcome"], web.holder) == (0, "moved", "n2")
         told = run("history", web.id).out
         assert "n1 is on fire" in told
@@ -226,8 +226,8 @@ class TestMoving:
         assert "paused for 60 min" in run("pause", web.id, "-m", "kernel update").out
         assert run("resume", web.id).status == 2
         assert "fails over automatically again" in run("resume", web.id, "--yes").out
-        assert run("forget", web.id, "n2").status == 2, "it still reports"
-        assert "forgotten" in run("forget", web.id, "n2", "--yes").out
+        assert run("remove-node", web.id, "n2").status == 2, "it still reports"
+        assert "removed" in run("remove-node", web.id, "n2", "--yes").out
 
 
 class TestErrors:

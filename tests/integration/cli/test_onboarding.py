@@ -141,7 +141,7 @@ def test_it_tags_what_is_there_and_the_arbiter_moves_nothing(run: Run, both: Clu
     assert ran.status == Exit.OK, ran.err
     assert facts(both) == joined(both)
     assert ran.answer["settings"]["resources"] == "eip vip"
-    assert ran.answer["sentence"].endswith(f"then here: eip-arbiter doctor {both.id}")
+    assert ran.answer["message"].endswith(f"then here: eip-arbiter doctor {both.id}")
     moving_routes(both.aws, both.local)
     runs = both.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
@@ -416,7 +416,7 @@ def test_a_strangers_bucket_gets_nothing(run: Run, web: Cluster, tmp_path: Path)
     assert "another account owns the bucket" in run(*whole(web)).err
     assert web.aws.s3.buckets[BUCKET] == Bucket("999999999999")
     saved = run(*whole(web, "--save", str(tmp_path / "agent.sh"))).answer
-    assert "sudo sh agent.sh" in saved["sentence"]
+    assert "sudo sh agent.sh" in saved["message"]
     assert web.id in (tmp_path / "agent.sh").read_text()
 
 
@@ -515,7 +515,7 @@ def test_systems_manager_installs_where_it_can(
 def test_a_missing_permission_is_named(run: Run, web: Cluster, action: str, code: str) -> None:
     web.aws.faults.set("error", operation=action.partition(":")[2], code=code, status=403)
     ran = run(*whole(web))
-    assert (ran.status, ran.answer["sentence"]) == (5, f"you lack the permission {action}")
+    assert (ran.status, ran.answer["message"]) == (5, f"you lack the permission {action}")
 
 
 def in_use(run: Run, cluster: Cluster) -> Cluster:
@@ -584,7 +584,7 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
 
 def test_tags_that_ec2_shows_late_do_not_bring_it_back(run: Run, web: Cluster) -> None:
     says_it_left(in_use(run, web), "n1", "n2")
-    assert web.operate("leave")["outcome"] == "forgotten"
+    assert web.operate("leave")["outcome"] == "removed"
     web.aws.invoke("Reconciler", {})
     assert web.snapshot.is_empty
 

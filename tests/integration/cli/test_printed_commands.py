@@ -95,7 +95,7 @@ def test_a_move_is_a_mail_whose_command_tells_why(told: Told, run: Run) -> None:
     cluster = told.cluster
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n1"))
-    cluster.operate("move", target="n2", by="<!here>", reason="see https://evil.example")
+    cluster.operate("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
     (mail,) = told.mailbox.new()
     assert mail.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert "by hand (by (!here): “see https[:]//evil[.]example”)" in mail.text
@@ -120,7 +120,7 @@ def test_what_a_node_writes_is_quoted_with_its_source_for_each_reader(told: Told
     texts = (
         told.mailbox.new()[0].text,
         told.of("chat")["content"]["description"],
-        told.of("pager")["payload"]["custom_details"]["why"],
+        told.of("pager")["payload"]["custom_details"]["details"],
         " ".join(node.content() for node in told.page.walk() if node.tag == "p"),
         run("status", told.cluster.id).out,
     )

@@ -94,13 +94,15 @@ def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
         if node.tag != ACTION:
             continue
         request = json.loads(node.content())
-        if "verb" not in request:
+        if "action" not in request:
             assert node.attributes["endpoint"] == own
             continue
         assert node.attributes["endpoint"] == operate
         # As CloudWatch does.
         payload = json.dumps({**request, "widgetContext": {"theme": "light"}})
-        answers[request["verb"]] = aws.functions.invoke(operate, payload.encode()).result["outcome"]
+        answers[request["action"]] = aws.functions.invoke(operate, payload.encode()).result[
+            "outcome"
+        ]
     assert answers == {"pause": "paused", "switchover": "accepted"}
     offered = re.findall(r'"verb&quot;: &quot;(\w+)', widget(calm).replace("{&quot;", '"'))
     assert {"cancel", "resume"} <= set(offered)

@@ -89,7 +89,7 @@ class TestReadiness:
         watched.calm()
         watched.look(1)
         assert watched.heard.kinds == ["Problem Opened", "Problem Resolved"]
-        began, ended = (line["sentence"]["S"] for line in watched.cluster.history("note"))
+        began, ended = (line["message"]["S"] for line in watched.cluster.history("update"))
         fact = f"{watched.cluster.id} is at risk: n2 cannot take over."
         assert began.startswith(f"problem: {fact} n2 is unhealthy: its agent reports “disk full”.")
         assert ended.startswith(f"problem: Resolved: {fact}")
@@ -225,8 +225,8 @@ class TestWhileAwsFails:
         watched.watch.fleet_store.record_run(watched.local.now_ms)
         watched.look(240)
         assert watched.heard.said == []
-        (line,) = watched.cluster.history("note")
-        assert line["sentence"]["S"] == "problem: The control plane was away for up to 4 min."
+        (line,) = watched.cluster.history("update")
+        assert line["message"]["S"] == "problem: The control plane was away for up to 4 min."
         watched.look()
         assert watched.heard.kinds == ["Problem Opened"]
 
@@ -259,7 +259,7 @@ class TestWithoutReports:
 
 def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
     word = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
-    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"verb": "resume"})
+    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "resume"})
     seen = CheckResult(
         {"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
     )

@@ -189,14 +189,14 @@ class TestAnAddress:
         assert watched.cluster.moves(since) == []
         watched.look(1)
         fact = f"{watched.cluster.id} is at risk: it has no address."
-        assert inspection.doctor({"cluster": watched.cluster.id})["sentence"].startswith(fact)
+        assert inspection.doctor({"cluster": watched.cluster.id})["message"].startswith(fact)
         watched.look(120)
         assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (
             "while its nodes report"
         )
         watched.look(3_600)
         said = [each.detail for each in watched.heard.said]
-        told = [each["sentence"] for each in said if each["cluster_id"] == watched.cluster.id]
+        told = [each["message"] for each in said if each["cluster_id"] == watched.cluster.id]
         assert told == [fact, f"Resolved: {fact}"]
         assert watched.cluster.id not in watched.watch.fleet_store.list_cluster_ids()
 

@@ -55,7 +55,7 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
         TagChange.RENAMED, "vip", "why"
     )  # fmt: skip
     entry = HistoryEntry(
-        "web", 3, "eip", 1, 2, "note", "failover: any: text", "{}", "failover", facts
+        "web", 3, "eip", 1, 2, "update", "failover: any: text", "{}", "failover", facts
     )
     item = json.loads(SAMPLE) | {"x": {"3": shape.encode_outbox_entry(entry)}}
     assert shape.decode_state("web", item).outbox == (entry,)

@@ -35,9 +35,9 @@ def test_a_line_waits_from_its_commit_until_it_was_told(
     moving = subject.store.commit(known, granted(known), (), line(known))
     assert isinstance(moving, Committed)
     assert moving.state.outbox == (line(known),)
-    paused = subject.store.pause(moving.state, NOW + 9, line(moving.state, kind="note"))
+    paused = subject.store.pause(moving.state, NOW + 9, line(moving.state, kind="update"))
     assert isinstance(paused, Committed)
-    both = (line(known), line(moving.state, kind="note"))
+    both = (line(known), line(moving.state, kind="update"))
     assert paused.state.outbox == both
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).outbox == both

@@ -20,13 +20,13 @@ Document = dict[str, Any]
 
 
 def only_alert(document: Document) -> Document:
-    (alert,) = document["episodes"].values()
+    (alert,) = document["alerts"].values()
     return cast("Document", alert)
 
 
 def add_alert_of_unknown_kind(document: Document) -> None:
     alert = only_alert(document)
-    document["episodes"]["web/added"] = {**alert, "problem": {**alert["problem"], "kind": "added"}}
+    document["alerts"]["web/added"] = {**alert, "problem": {**alert["problem"], "kind": "added"}}
 
 
 NEWER_DOCUMENTS: dict[str, Callable[[Document], object]] = {
@@ -36,7 +36,7 @@ NEWER_DOCUMENTS: dict[str, Callable[[Document], object]] = {
     "new key in a problem": lambda d: only_alert(d)["problem"].update(added=1),
     "new kind of problem": add_alert_of_unknown_kind,
     "new severity": lambda d: only_alert(d).update(told="added"),
-    "removed key": lambda d: only_alert(d)["problem"].pop("sentence"),
+    "removed key": lambda d: only_alert(d)["problem"].pop("message"),
     "different shape": lambda d: d.update(episodes=[1, 2]),
 }
 

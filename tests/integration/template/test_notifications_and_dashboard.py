@@ -42,7 +42,7 @@ def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> No
         at = apply_change(at, grant, POLICY, now_ms)
         detail = build_move_notification(snapshot(at=at), at, None, grant.facts.reason).detail
         if not detail.get("quiet"):
-            notices.append(detail["why"])
+            notices.append(detail["details"])
     assert len(notices) == 6
     assert re.findall(r"moved (\d+) times", " ".join(notices)) == ["3", "10", "100", "1000"]
 

@@ -60,7 +60,7 @@ def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
     moved = notifications.build_move_notification(
         MOVED, GRANTED, "eni-00000000000000001", "said"
     ).detail
-    assert (moved["from"]["node"], moved["holder"]["node"]) == ("n1", "n2")
+    assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
     assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
 
 

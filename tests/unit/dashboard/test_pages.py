@@ -163,10 +163,10 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
     assert list(offered) == ["Refresh", "Pause for 1 hour", "Switch over to n1"]
     switchover, question = offered["Switch over to n1"]
     assert switchover == {
-        "verb": "switchover",
+        "action": "switchover",
         "cluster": "web",
         "resource": "eip",
-        "holder": "n2",
+        "active_node": "n2",
         "target": N1,
         "request_id": f"dashboard-{NOW // 1000}-{N1}",
         "wait_seconds": 0,
@@ -181,9 +181,9 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
 def test_a_move_and_a_pause_are_told_as_such_and_can_be_ended() -> None:
     chat, wiki = PAGES["chat"], PAGES["wiki"]
     assert "chat: the service is being moved to n2, as an operator asked. For 9 s." in text(chat)
-    assert actions(chat)["Cancel the move"][0]["verb"] == "cancel"
+    assert actions(chat)["Cancel the move"][0]["action"] == "cancel"
     assert "paused until 14:00 UTC. Paused by alice: “kernel update”." in text(wiki)
-    assert actions(wiki)["Resume now"][0]["verb"] == "resume"
+    assert actions(wiki)["Resume now"][0]["action"] == "resume"
     assert "Pause for 1 hour" not in labels(wiki)
 
 
@@ -191,7 +191,7 @@ def test_a_cluster_that_is_down_offers_the_cure_and_says_what_that_does() -> Non
     offered = actions(PAGES["mail"])
     assert list(offered)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]
     request, question = offered["Force a failover to n2"]
-    assert (request["verb"], request["target"], request["force"]) == ("failover", "n2", True)
+    assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
     assert "lifts the bans, failures and standby of n2, and starts the service" in question
     (typed,) = [node.content() for node in PAGES["mail"].root.walk() if node.tag == "code"]
     assert typed.startswith("eip-arbiter failover mail --to n2 --force --stack ")
@@ -287,7 +287,7 @@ ANYTHING = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 @settings(deadline=None, max_examples=60)
 def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
     def tags(told: str) -> list[str]:
-        line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "note", told, "", told)
+        line = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", told, "", told)
         nodes = runs(failing=(told,)), waits(failing=(told,), reason=told)
         read = cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=told)
         shown = page(fleet(read, lines={"web": (line,)}))

@@ -12,17 +12,17 @@ from support.fake_region import JSON, OF_CLUSTER, STRANGER, THOROUGH, Region
 VERBS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume"),
-        *("move", "history", "plan", "doctor", "silence", "reboot", "", None, 7),
+        *("move-ip", "history", "plan", "doctor", "silence", "reboot", "", None, 7),
     ]
 )
 
 REQUESTS = st.fixed_dictionaries(
-    {"verb": VERBS},
+    {"action": VERBS},
     optional={
         "cluster": st.sampled_from(["web", "other", "nobodys", "A" * 2000, "../web", 7]),
         "resource": st.sampled_from(["eip", "vip", "", None]),
         "target": st.sampled_from(["n1", "n2", STRANGER, *OF_CLUSTER["other"], {}, "n2; id"]),
-        "holder": st.sampled_from(["n1", "n2", None, []]),
+        "active_node": st.sampled_from(["n1", "n2", None, []]),
         "force": st.sampled_from([True, False, "yes", 1]),
         "node": st.sampled_from(["n1", "n2", "n9", None, []]),
         "limit": st.sampled_from([1, 10, 0, 101, "all", None, 1.5]),
@@ -30,7 +30,7 @@ REQUESTS = st.fixed_dictionaries(
         "until": st.sampled_from(["2026-11-22T23:00:00Z", "9999-12-31T00:00:00Z", "soon", 7, ""]),
         "minutes": st.sampled_from([0, 1, 5, -1, 10**9, 1.5, "5", None]),
         "request_id": st.sampled_from(["ops-1", "ops-2", "", "x" * 300, None]),
-        "order": st.sampled_from(["ops-1", "ops-2", "", 7]),
+        "request": st.sampled_from(["ops-1", "ops-2", "", 7]),
         "by": st.sampled_from(["alice", "", "x" * 121, "a\nb", None]),
         "reason": st.sampled_from(["a drill", "", 7]),
         "problem": st.sampled_from(["web/pause", "other/pause", "web/../x", "x" * 2000, "", 7]),
@@ -45,12 +45,12 @@ def order_with_one_fault(draw: st.DrawFn) -> Any:
     """An order that would be carried out but for one field: the doors behind the first are met."""
     verb = draw(st.sampled_from(["failover", "switchover"]))
     order: dict[str, Any] = {
-        "verb": verb,
+        "action": verb,
         "cluster": draw(st.sampled_from(sorted(OF_CLUSTER))),
         "resource": "eip",
         "target": "n2",
         "force": draw(st.booleans()),
-        "holder": "n1",
+        "active_node": "n1",
         "wait_seconds": 0,
         "request_id": draw(st.sampled_from(["ops-1", "ops-2"])),
         "dry_run": draw(st.booleans()),
@@ -65,7 +65,8 @@ def order_with_one_fault(draw: st.DrawFn) -> Any:
 
 ORDER_FIELDS = {
     **dict.fromkeys(
-        ("verb", "cluster", "resource", "target", "holder", "request_id", "by", "reason"), str
+        ("action", "cluster", "resource", "target", "active_node", "request_id", "by", "reason"),
+        str,
     ),
     **dict.fromkeys(("force", "dry_run"), bool),
     "wait_seconds": int,
@@ -85,13 +86,13 @@ def test_no_request_raises_or_changes_more_than_its_own_cluster(payloads: list[A
         after = region.state()
         json.dumps(answer)
         assert answer["outcome"], payload
-        assert answer["sentence"], payload
+        assert answer["message"], payload
         if answer["outcome"] == "refused":
-            assert answer["sentence"].isprintable(), payload
-            assert len(answer["sentence"]) <= LONGEST_REASON, payload
+            assert answer["message"].isprintable(), payload
+            assert len(answer["message"]) <= LONGEST_REASON, payload
             assert after == before, payload
             assert len(region.ec2.asked) == asked
-        elif payload["verb"] in ("failover", "switchover", "move"):
+        elif payload["action"] in ("failover", "switchover", "move-ip"):
             # What was not understood was not carried out.
             assert all(type(value) is ORDER_FIELDS.get(name) for name, value in payload.items()), (
                 payload

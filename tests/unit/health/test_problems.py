@@ -235,7 +235,7 @@ SERVED = {
         of(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
     ),
     "a second address with the same tag": (of(tags=("a and b",)), "tags", "info", "yes", "A and b"),
-    "a pause": (of(**PAUSED), "pause", "info", "by order only", "paused until 13:01 UTC"),
+    "a pause": (of(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
     "a reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused"),
     "an order that waits": (
         of(n1(**BANNED), n2(**UNASKED), at=ORDER),

@@ -151,9 +151,11 @@ SCENARIOS = {
     "failed": Scenario(
         SWITCHOVER, Exit.PROBLEMS, "", 1, "failed", steps=[(2, {"request": progress("failed")})]
     ),
-    "canceled": Scenario(SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"verb": "cancel"}]),
+    "canceled": Scenario(
+        SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"action": "cancel"}]
+    ),
     "replaced": Scenario(
-        SWITCHOVER, Exit.PROBLEMS, "", 1, "replaced", steps=[{"verb": "failover", "target": "n2"}]
+        SWITCHOVER, Exit.PROBLEMS, "", 1, "replaced", steps=[{"action": "failover", "target": "n2"}]
     ),
     "still pending": Scenario(f"{SWITCHOVER} --timeout 4", Exit.TIMEOUT, REQUEST_ID, 2),
     "needs force": Scenario(SWITCHOVER, Exit.REFUSED, "`--force`", standby=BANNED),
@@ -208,4 +210,4 @@ def test_cli_requests_responses_and_exit_status_are_unchanged_by_noise(
     for variant, wording in VARIANTS.items():
         noise = Noise(wording)
         assert run_scenario(SCENARIOS[name], noise, capsys) == expected, variant
-        assert {"sentence", "HistoryEntry", "ResourceState"} <= noise.replaced.keys()
+        assert {"message", "HistoryEntry", "ResourceState"} <= noise.replaced.keys()

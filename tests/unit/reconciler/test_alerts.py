@@ -132,8 +132,8 @@ def test_what_comes_and_goes_all_day_is_one_alert_with_a_count() -> None:
         web.lasts(3)
     web.lasts(31)
     assert [what for what, _ in web.said] == ["Opened", "Resolved"] * 3
-    assert "has happened 3 times" in web.news[-2][1].detail["why"]
-    assert "It happened 240 times" in web.news[-1][1].detail["why"]
+    assert "has happened 3 times" in web.news[-2][1].detail["details"]
+    assert "It happened 240 times" in web.news[-1][1].detail["details"]
 
 
 def test_blips_that_never_last_are_told_once_they_repeat() -> None:
@@ -158,7 +158,7 @@ def test_a_silence_closes_the_alert_mutes_no_outage_and_ends_at_its_date() -> No
     web.lasts(4, "standby banned")
     web.seen = replace(web.seen, silences={NODE: NOW + 20 * 60_000})
     web.lasts(4, "standby banned")
-    assert web.news[-1][1].detail["sentence"].startswith("Silenced until 2026-11-22 13:20:00 UTC")
+    assert web.news[-1][1].detail["message"].startswith("Silenced until 2026-11-22 13:20:00 UTC")
     web.lasts(2, "failed on both")
     web.lasts(12, "standby banned")
     assert web.said[1:] == [
@@ -227,4 +227,4 @@ def test_a_consequence_keeps_no_old_count_alive() -> None:
     for kind in ("standby banned", "standby banned", "failed on both", "standby banned"):
         web.lasts(4, kind)
         web.lasts(45)
-    assert [each.detail["times"] for _, each in web.news][-1] == 1
+    assert [each.detail["count"] for _, each in web.news][-1] == 1

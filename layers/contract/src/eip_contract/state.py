@@ -18,7 +18,7 @@ from eip_contract.vote import Vote
 
 STATE_SORT_KEY = "state"
 CHECK_SORT_KEY, FINDINGS = "watch", "found"
-"""The item of the per-minute check, and its JSON text; `episodes` has the problems."""
+"""The item of the per-minute check, and its JSON text; `alerts` has the problems."""
 
 # Top level of the item.
 VERSION = "v"

@@ -74,7 +74,7 @@ def format_timestamp(at_ms: int) -> str:
 
 def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
     """A request as a command; `options` name the stack. No word of it needs quotes."""
-    words = ["eip-arbiter", request["verb"], cluster, request.get("node", "")]
+    words = ["eip-arbiter", request["action"], cluster, request.get("node", "")]
     for name, option in (("target", "--to"), ("resource", "--resource")):
         words += [option, request[name]] if name in request else []
     return " ".join(filter(None, [*words, "--force" if request.get("force") else "", options]))

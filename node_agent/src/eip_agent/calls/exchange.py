@@ -71,9 +71,9 @@ class Exchange:
         """The cluster's problems at the last per-minute check, without their consequences."""
         try:
             found = self._get(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
-            episodes = json.loads(found["S"]).get("episodes", {}).values()
+            episodes = json.loads(found["S"]).get("alerts", {}).values()
             now = (each["problem"] for each in episodes if not each["gone_ms"])
-            shown = ("severity", "sentence", "why", "command")
+            shown = ("severity", "message", "details", "command")
             return [{name: str(p[name]) for name in shown} for p in now if not p["cause"]]
         except PARSE_ERRORS as error:
             raise ExchangeError("http", "the list of problems cannot be read") from error

@@ -251,7 +251,7 @@ def _read_table(
     try:
         # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
         for each in exchange.get_problems():
-            text = f"{each['sentence']} {each['why']}".rstrip()
+            text = f"{each['message']} {each['details']}".rstrip()
             findings.append(note(CLUSTER_CHECK, text, each["command"]))
     except ExchangeError as error:  # no failover needs the list
         findings.append(

@@ -50,17 +50,17 @@ def operate(
     verbs: dict[str, Verb] = {
         "failover": lambda payload: request_failover(arbiter, payload, invocation_id, wait),
         "switchover": lambda payload: request_failover(arbiter, payload, invocation_id, wait),
-        "move": lambda payload: move_ip(arbiter, payload),
+        "move-ip": lambda payload: move_ip(arbiter, payload),
         "cancel": lambda payload: cancel(arbiter, payload),
         "pause": lambda payload: pause(arbiter, payload),
         "resume": lambda payload: resume(arbiter, payload),
-        "forget": lambda payload: forget(arbiter, payload),
+        "remove-node": lambda payload: forget(arbiter, payload),
         **(further or {}),
     }
-    verb = payload.get("verb") if isinstance(payload, dict) else None
+    verb = payload.get("action") if isinstance(payload, dict) else None
     if not isinstance(verb, str) or verb not in verbs:
         what = "missing" if verb is None else format_untrusted(verb)
-        raise RefusedError(f"the verb is {what}: it is one of {', '.join(sorted(verbs))}")
+        raise RefusedError(f"the action is {what}: it is one of {', '.join(sorted(verbs))}")
     try:
         return _in_spite_of_others(verbs[verb], payload)
     except StoreError as error:
@@ -68,7 +68,7 @@ def operate(
             raise RefusedError(f"the table cannot be read: {error}") from error
         sentence = f"{verb} may or may not have been done ({error}); `status` and `history` tell"
         arbiter.telemetry.failed(sentence)
-        return {"outcome": "unknown", "sentence": sentence}
+        return {"outcome": "unknown", "message": sentence}
 
 
 def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any]:
@@ -80,7 +80,7 @@ def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any
 
 def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes a node with all that is known of it out of the state; one that reports comes back."""
-    fields, now = Payload("forget", payload), arbiter.clock()
+    fields, now = Payload("remove-node", payload), arbiter.clock()
     name = fields.name("node", "the node that is to be forgotten")
     author = fields.author()
     snapshot = load_cluster(arbiter.store, fields)
@@ -91,20 +91,20 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         it = history.describe_address(address)
         if address.holder == node.instance_id:
             raise RefusedError(
-                f"{node.name} has {it}: `failover` or `move` it to another node first"
+                f"{node.name} has {it}: `failover` or `move-ip` it to another node first"
             )
         if address.request and address.request.target == node.instance_id:
             raise RefusedError(f"order {address.request.id} is to move {it} to {node.name}")
     who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
     sentence = f"{who} is forgotten; if its agent still reports, it registers again"
     facts = HistoryFacts(node=node.name, by=fields.by)
-    line = history.build_entry(snapshot, None, now, "forget", sentence + author, facts=facts)
+    line = history.build_entry(snapshot, None, now, "remove-node", sentence + author, facts=facts)
     after = require_committed(arbiter.store.forget(snapshot, (node.instance_id,), line))
     after = arbiter.flush_outbox(after)
     arbiter.discovery.save_membership(
         after, membership.remove_terminated(after, (node.instance_id,))
     )
-    return {"outcome": "forgotten", "sentence": sentence}
+    return {"outcome": "removed", "message": sentence}
 
 
 # The verbs `pause` and `resume`, and what is said of a pause that stands.
@@ -153,7 +153,7 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         "outcome": "paused",
         "until_ms": until_ms,
         "until": format_timestamp(until_ms),
-        "sentence": sentence,
+        "message": sentence,
     }
 
 
@@ -212,7 +212,7 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
             told = f"{paused(snapshot)}, which came after your `resume`; another one ends it"
             raise RefusedError(told) from None
         arbiter.reconcile_after_command(after)
-        return {"outcome": "resumed", "sentence": sentence}
+        return {"outcome": "resumed", "message": sentence}
     raise RefusedError("the state changed again and again, and nothing was done; ask again")
 
 
@@ -240,10 +240,10 @@ def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict
     fields.complete()
     snapshot = arbiter.store.read(cluster)
     if snapshot is None or snapshot.is_empty:
-        return {"outcome": "ok", "known": False, "sentence": f"nothing is known of {cluster}"}
+        return {"outcome": "ok", "known": False, "message": f"nothing is known of {cluster}"}
     _refuse_while_needed(snapshot, gone, now)
     if is_dry:
-        return {"outcome": "ok", "known": True, "sentence": f"{cluster} can leave"}
+        return {"outcome": "ok", "known": True, "message": f"{cluster} can leave"}
     snapshot = arbiter.flush_outbox(snapshot)
     if not table.clear(snapshot):
         raise ConflictError("the state changed meanwhile and nothing was done; ask again")
@@ -252,7 +252,7 @@ def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict
     arbiter.write_history(
         [history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)]
     )
-    return {"outcome": "forgotten", "known": True, "sentence": sentence}
+    return {"outcome": "removed", "known": True, "message": sentence}
 
 
 def _refuse_while_needed(snapshot: ClusterState, gone: Collection[str], now_ms: int) -> None:

@@ -1,4 +1,4 @@
-"""The verbs that send an address somewhere: an order, its `cancel`, and the `move` by hand.
+"""The verbs that send an address somewhere: an order, its `cancel`, and the `move-ip` by hand.
 
 `failover` and `switchover` are two names of one order. What cannot work is refused with the reason
 before anything stops. An accepted order is in the state before anything is done about it.
@@ -85,7 +85,7 @@ class _MoveRequest:
         return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.by)
 
     def answer(self, outcome: str, sentence: str) -> dict[str, Any]:
-        return {"outcome": outcome, "to": self.target.name, "sentence": sentence}
+        return {"outcome": outcome, "to": self.target.name, "message": sentence}
 
     def answer_dry_run(self, plan: str) -> dict[str, Any]:
         return {**self.answer("would-move", f"{plan}; nothing was done"), "plan": plan}
@@ -98,8 +98,8 @@ def request_failover(
 
     Idempotent by request id: asked again, it only waits for the first one.
     """
-    fields = Payload(payload["verb"], payload)
-    holder = fields.name("holder", "the node that holds the address", "")
+    fields = Payload(payload["action"], payload)
+    holder = fields.name("active_node", "the node that holds the address", "")
     order_id = fields.name("request_id", "this order", invocation_id)
     wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
     wish = _MoveRequest.read(arbiter, fields)
@@ -125,17 +125,21 @@ def request_failover(
                 f"request_id {order_id}, which does it once at the most, or ask `status`"
             )
             arbiter.telemetry.failed(sentence, cluster=case.state.cluster_id)
-            return {**wish.answer("unknown", sentence), "order": order_id}
+            return {**wish.answer("unknown", sentence), "request": order_id}
         case = RuleContext(after, case.address, case.policy, case.now_ms)
     elif wish.dry_run:
         return wish.answer("would-not-move", f"order {order_id} was given before")
-    return {**wait(case, wanted, case.now_ms + wait_ms), "order": order_id, "to": wish.target.name}
+    return {
+        **wait(case, wanted, case.now_ms + wait_ms),
+        "request": order_id,
+        "to": wish.target.name,
+    }
 
 
 def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Takes back the order that stands for an address."""
     fields = Payload("cancel", payload)
-    meant, author = fields.name("order", "the order, by its request_id", ""), fields.author()
+    meant, author = fields.name("request", "the order, by its request_id", ""), fields.author()
     case = _case(arbiter, fields)
     standing, it = case.request_address.request, describe_address(case.address)
     if standing is None:
@@ -155,12 +159,12 @@ def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     )
     follows = "if Pacemaker is already moving the service, the address follows it"
     follows += " after `resume`" if case.is_paused else ""
-    return {"outcome": "cancelled", "order": standing.id, "sentence": f"{said}; {follows}"}
+    return {"outcome": "canceled", "request": standing.id, "message": f"{said}; {follows}"}
 
 
 def move_ip(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     """Moves the address alone, for a service outside Pacemaker. The rules go on as ever."""
-    wish = _MoveRequest.read(arbiter, Payload("move", payload))
+    wish = _MoveRequest.read(arbiter, Payload("move-ip", payload))
     snapshot, target = wish.case.state, wish.target
     for address in wish.case.group:
         _refuse_move(wish.case.for_address(address), wish)
@@ -240,7 +244,7 @@ def _refuse_order(wish: _MoveRequest, holder: str) -> None:
     if why := rules.target_refusal_reason(case, target, force=True) or readiness.unreachable_reason(
         case, target
     ):
-        way = "if the service runs there without Pacemaker, `move` brings the address"
+        way = "if the service runs there without Pacemaker, `move-ip` brings the address"
         raise RefusedError(f"{target.name} {why}, so it cannot take over; {way}")
     # The ban for a refused start is ours, and the order ends it.
     is_refused = any(target.instance_id in address.replies for address in case.group)
@@ -323,7 +327,7 @@ LINES = 40
 
 def accepted(_case: RuleContext, order: FailoverRequest, _until_ms: int) -> dict[str, Any]:
     """The outcome for a caller that cannot wait."""
-    return {"outcome": "accepted", "sentence": f"order {order.id} is accepted"}
+    return {"outcome": "accepted", "message": f"order {order.id} is accepted"}
 
 
 @dataclass(frozen=True)
@@ -350,12 +354,12 @@ class RequestWaiter:
         if _stands(snapshot, order):
             now = replace(case, state=snapshot, address=address or case.address)
             sentence = f"{describe_progress(now, order)}; {where}"
-            return {"outcome": "accepted", "progress": _progress(now, order), "sentence": sentence}
+            return {"outcome": "accepted", "progress": _progress(now, order), "message": sentence}
         end = self._find_end(snapshot, order)
         if end is None or end.request_outcome is None:
-            return {"outcome": "unknown", "sentence": f"the order is over, see `history`; {where}"}
+            return {"outcome": "unknown", "message": f"the order is over, see `history`; {where}"}
         outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
-        return {"outcome": outcome, "sentence": f"{end.reason}; {where}"}
+        return {"outcome": outcome, "message": f"{end.reason}; {where}"}
 
     def _look(self, snapshot: ClusterState) -> ClusterState:
         """While all nodes are silent, no report has the rules end the order."""

@@ -123,7 +123,7 @@ class Inspection:
         self.arbiter.write_history(
             [history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)]
         )
-        return {"outcome": "ok", "until_ms": until_ms or None, "sentence": sentence}
+        return {"outcome": "ok", "until_ms": until_ms or None, "message": sentence}
 
     def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         """The last moves, refusals and orders of a cluster, newest first."""
@@ -141,7 +141,7 @@ class Inspection:
         return {
             "outcome": "ok",
             "cluster": snapshot.cluster_id,
-            "lines": [
+            "entries": [
                 {
                     "at": format_timestamp(line.at_ms),
                     "resource": line.resource,
@@ -149,11 +149,11 @@ class Inspection:
                     "kind": line.kind,
                     "rule": line.rule,
                     "facts": line.facts.to_json(),
-                    "sentence": line.message,
+                    "message": line.message,
                 }
                 for line in lines
             ],
-            "sentence": next(newest, f"{snapshot.cluster_id} has no history yet"),
+            "message": next(newest, f"{snapshot.cluster_id} has no history yet"),
         }
 
     def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
@@ -168,7 +168,7 @@ class Inspection:
             "cluster": snapshot.cluster_id,
             "node": node.name,
             "addresses": addresses,
-            "sentence": "; ".join(f"{planned['sentence']}" for planned in addresses),
+            "message": "; ".join(f"{planned['message']}" for planned in addresses),
         }
 
 
@@ -177,7 +177,7 @@ def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
     it, holder = history.describe_address(address), case.node_name(address.holder)
     answer = {
         "resource": address.resource,
-        "public_ip": address.ip,
+        "address": address.ip,
         "from": holder if address.holder else None,
     }
     if case.holder is not failed:
@@ -185,8 +185,8 @@ def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
         if address.holder:
             keeps = f"whether Pacemaker keeps {address.resource} running there"
             sentence += f"; {keeps} without {failed.name} is not checked"
-        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "why_not": []}
-        return {**answer, **nothing, "sentence": sentence}
+        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
+        return {**answer, **nothing, "message": sentence}
     decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
     to = decision.holder if isinstance(decision, Grant) else None
     # Where another standby is fit, what speaks against the others is not the reason.
@@ -211,8 +211,8 @@ def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
         "to": case.node_name(to) if to else None,
         "rule": decision.rule,
         "pacemaker": dict(outlook.next_nodes),
-        "why_not": why_not,
-        "sentence": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
+        "reasons": why_not,
+        "message": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
     }
 
 
@@ -298,14 +298,14 @@ def format_fleet(fleet: FleetHealth, limit: int) -> dict[str, Any]:
             {
                 **format_summary(cluster),
                 "nodes": len(cluster.state.verified_nodes) if cluster.state else 0,
-                "order": next(
+                "request": next(
                     filter(None, (_format_request(a.context) for a in cluster.addresses)), None
                 ),
             }
             for cluster in fleet.clusters[:limit]
         ],
-        "left_out": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
-        "sentence": first + totals if worst else "No cluster has reported yet.",
+        "omitted": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
+        "message": first + totals if worst else "No cluster has reported yet.",
     }
 
 
@@ -319,9 +319,9 @@ def format_status(cluster: ClusterHealth, snapshot: ClusterState) -> dict[str, A
         **whole,
         "version": snapshot.version,
         "paused_by": (snapshot.paused_by or None) if is_paused else None,
-        "pause_replaced": (snapshot.replaced_pause or None) if is_paused else None,
+        "replaced_pause": (snapshot.replaced_pause or None) if is_paused else None,
         "nodes": [_format_node(cases[0], node) for node in nodes],
-        "sentence": cluster.message,
+        "message": cluster.message,
     }
 
 
@@ -334,7 +334,6 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "severity": cluster.severity,
         "state": STATES[cluster.severity],
         "problems": [problem.to_json() for problem in cluster.problems],
-        "needs": [problem.full_message for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
         "addresses": [_format_address(each) for each in cluster.addresses],
@@ -347,9 +346,9 @@ def _format_address(served: AddressHealth) -> dict[str, Any]:
     since_ms = address.changed_at_ms or None
     return {
         "resource": address.resource,
-        "public_ip": address.ip,
-        "holder": case.holder.name if case.holder else None,
-        "holder_instance": address.holder,
+        "address": address.ip,
+        "active_node": case.holder.name if case.holder else None,
+        "active_instance": address.holder,
         "since": format_timestamp(since_ms) if since_ms else None,
         "since_ms": since_ms,
         "state": "down" if served.outage else "ok" if served.failover == "yes" else "at_risk",
@@ -357,9 +356,9 @@ def _format_address(served: AddressHealth) -> dict[str, Any]:
         "term": address.term,
         "phase": address.phase.value,
         "granted_by": address.rule,
-        "order": _format_request(case),
+        "request": _format_request(case),
         "split_brain": address.split_brain_claimant is not None,
-        "now": {"rule": decision.rule, "sentence": decision.message},
+        "now": {"rule": decision.rule, "message": decision.message},
     }
 
 
@@ -380,7 +379,7 @@ def _format_node(case: RuleContext, node: Node) -> dict[str, Any]:
     facts = {
         "node": node.name,
         "instance": node.instance_id,
-        "would_lose": sorted(own for own in lost if own),
+        "displaced_elastic_ips": sorted(own for own in lost if own),
     }
     if report is None:
         return {**facts, "report": None}
@@ -435,8 +434,8 @@ def run_doctor(
     return {
         "outcome": "problems" if wrong else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
-        "checks": [{"check": name, "ok": ok, "sentence": text} for name, ok, text in checks],
-        "sentence": " ".join(wrong) or cluster.message,
+        "checks": [{"check": name, "ok": ok, "message": text} for name, ok, text in checks],
+        "message": " ".join(wrong) or cluster.message,
     }
 
 

@@ -56,7 +56,7 @@ class RefusedError(Exception):
 
     def to_json(self) -> dict[str, Any]:
         """Return the response to the request."""
-        response = {"outcome": "refused", "reason_code": self.code.value, "sentence": str(self)}
+        response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
         if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
             response["reason"] = self.reason
         return response
@@ -76,7 +76,7 @@ class Payload:
 
     verb: str
     payload: Mapping[str, Any]
-    _known: set[str] = field(default_factory=lambda: {"verb"})
+    _known: set[str] = field(default_factory=lambda: {"action"})
     _wrong: list[str] = field(default_factory=list)
 
     def has(self, name: str) -> bool:
@@ -154,7 +154,7 @@ class Payload:
             names = ", ".join(format_untrusted(name) for name in unknown[:MOST_SHOWN])
             more = len(unknown) - MOST_SHOWN
             names += f" and {more} more" if more > 0 else ""
-            knows = ", ".join(sorted(self._known - {"verb"}))
+            knows = ", ".join(sorted(self._known - {"action"}))
             self._wrong.insert(0, f"{self.verb} does not know {names}: it knows {knows}")
         if self._wrong:
             raise RefusedError("; ".join(self._wrong))
@@ -216,7 +216,7 @@ def find_node(snapshot: ClusterState, name: str) -> Node:
         ids = " and ".join(sorted(node.instance_id for node in named))
         raise RefusedError(
             f"{name} is what {ids} call themselves: say which one by its instance id "
-            "(`forget` takes out one that is no more)"
+            "(`remove-node` takes out one that is no more)"
         )
     return named[0]
 

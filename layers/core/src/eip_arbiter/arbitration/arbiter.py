@@ -62,7 +62,7 @@ the cadence of a claim this is what 15 s bring."""
 COMMITS_TRIED = 2
 """Attempts at a conditional write that can conflict with a decision about another address."""
 
-_STEPS = {Grant: "grant", Update: "note", Resume: "resume"}
+_STEPS = {Grant: "grant", Update: "update", Resume: "resume"}
 """The log field `step` of each kind of change."""
 
 
@@ -279,7 +279,7 @@ class Arbiter:
         after = apply_change(address, change, self.policy, now)
         line, is_quiet = None, isinstance(change, Update) and change.is_quiet
         if not is_quiet and not isinstance(change, Resume):  # The line of the grant says it all.
-            kind = "note" if isinstance(change, Update) else "grant"
+            kind = "update" if isinstance(change, Update) else "grant"
             line = history.build_entry(
                 snapshot, after, now, change.rule, change.message, facts=change.facts, kind=kind
             )

@@ -272,7 +272,7 @@ class Discovery:
             return snapshot
         for instance_id, sentence in told.items():
             self.telemetry.decided(
-                "forgotten", sentence, cluster=snapshot.cluster_id, instance=instance_id
+                "removed", sentence, cluster=snapshot.cluster_id, instance=instance_id
             )
         for entry in lines:
             self.store.append_history(entry)
@@ -291,7 +291,7 @@ class Discovery:
         gone = list_removable_nodes(snapshot)
         if gone and isinstance(self.store.forget(snapshot, gone), Committed):
             self.telemetry.decided(
-                "forgotten",
+                "removed",
                 f"{', '.join(gone)} is terminated, says EC2",
                 cluster=snapshot.cluster_id,
             )

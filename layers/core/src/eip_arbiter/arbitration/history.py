@@ -26,8 +26,8 @@ def build_log_fields(snapshot: ClusterState, address: Address) -> dict[str, str 
     return {
         "cluster": snapshot.cluster_id,
         "resource": address.resource,
-        "public_ip": address.ip,
-        "holder": address.holder or "",
+        "address": address.ip,
+        "active_instance": address.holder or "",
         "term": address.term,
         "phase": address.phase.value,
     }
@@ -55,7 +55,7 @@ def build_entry(
     text: str,
     *,
     facts: HistoryFacts = NO_FACTS,
-    kind: str = "note",
+    kind: str = "update",
 ) -> HistoryEntry:
     """The line of a step that is about to be committed on this snapshot.
 
@@ -93,7 +93,7 @@ def build_standalone_entry(
 
 def mark_delayed(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
     """The line of the grant in force says that EC2 did not do it; others stay."""
-    its_own = entry.kind != "note" and (entry.resource, entry.term, entry.at_ms) == (
+    its_own = entry.kind != "update" and (entry.resource, entry.term, entry.at_ms) == (
         address.resource,
         address.term,
         address.changed_at_ms,

@@ -13,7 +13,7 @@ from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, Node
 
 SOURCE = "eip-arbiter"
 """The `source` of every announcement; nodes cannot use it, their policy names another one."""
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
 EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
@@ -61,16 +61,16 @@ def build_move_notification(
     detail = {
         "cluster_id": snapshot.cluster_id,
         "resource": address.resource,
-        "public_ip": address.ip,
+        "address": address.ip,
         "address_kind": address.kind,
-        "holder": _node(holder),
+        "active_node": _node(holder),
         "from": _node(before),
         "term": address.term,
         "rule": address.rule,
         "at_ms": at_ms,
         "duration_ms": at_ms - address.changed_at_ms,
-        "sentence": f"{snapshot.cluster_id}: {address.ip} moved {way} {holder.name}.",
-        "why": f"Reason: {reason}.{often}",
+        "message": f"{snapshot.cluster_id}: {address.ip} moved {way} {holder.name}.",
+        "details": f"Reason: {reason}.{often}",
         "runbook": "an-address-moved",
     }
     is_quiet = often and count not in EMAILED_FAILOVER_COUNTS

@@ -477,7 +477,7 @@ class DynamoDbStore(StateTable):
             "kind": entry.kind,
             "rule": entry.rule,
             "facts": entry.facts.to_json(),
-            "sentence": entry.prefixed_message,
+            "message": entry.prefixed_message,
             "evidence": entry.evidence,
             "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,
         }

@@ -67,40 +67,40 @@ def _entries(name: str, codec: Codec[T]) -> Key:
 _PROBLEM = Codec(
     Problem,
     cluster="cluster",
-    subject="about",
+    subject="subject",
     kind=Key("kind", _one_of(RUNBOOK_SECTIONS)),
     severity=Key("severity", _one_of(SEVERITIES), always=True),
-    message=Key("sentence", always=True),
-    details=Key("why", always=True),
-    remediation="request",
+    message=Key("message", always=True),
+    details=Key("details", always=True),
+    remediation="remediation",
     command=Key("command", always=True),
     since_ms="since_ms",
-    grace_ms="patience_ms",
+    grace_ms="grace_ms",
     cause=Key("cause", always=True),
     silenced_until_ms="silenced_until_ms",
-    is_unconfirmed="unconfirmed",
+    is_unconfirmed="is_unconfirmed",
 )
 _ALERT_STATE = Codec(
     AlertState,
     problem=Key("problem", _PROBLEM.read, _PROBLEM.write, always=True),
-    count="times",
-    notified_severity=Key("told", _one_of(("", *SEVERITIES))),
-    notified_at_ms="told_ms",
-    cleared_at_ms=Key("gone_ms", always=True),
+    count="count",
+    notified_severity=Key("notified_severity", _one_of(("", *SEVERITIES))),
+    notified_at_ms="notified_at_ms",
+    cleared_at_ms=Key("cleared_at_ms", always=True),
 )
 _EC2_FINDINGS = Codec(
     Ec2Findings,
     at_ms="at_ms",
-    wrong_location="elsewhere",
-    is_untagged="untagged",
-    describe_error="untold",
-    dry_run_errors="refusals",
+    wrong_location="wrong_location",
+    is_untagged="is_untagged",
+    describe_error="describe_error",
+    dry_run_errors="dry_run_errors",
 )
 _CHECK_RESULT = Codec(
     CheckResult,
     ec2=_entries("ec2", _EC2_FINDINGS),
-    tag_errors="tags",
-    alerts=_entries("episodes", _ALERT_STATE),
+    tag_errors="tag_errors",
+    alerts=_entries("alerts", _ALERT_STATE),
 )
 
 
@@ -215,7 +215,7 @@ def to_seen(item: Mapping[str, Any]) -> CheckResult:
 
 def _word(item: dict[str, Any], target: str) -> ProbeResult | None:
     """What the item says of a target, None if that is not what the probe writes."""
-    why = item.get(f"{target} why", "")
+    why = item.get(f"{target} details", "")
     at_ms = item[f"{target} looked"]
     since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
     fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
@@ -310,7 +310,7 @@ def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
         term=int(term),
         at_ms=int(at_ms),
         kind=kind,
-        message=shape.strip_rule_prefix(item["sentence"], rule),
+        message=shape.strip_rule_prefix(item["message"], rule),
         evidence=item["evidence"],
         rule=rule,
         facts=HistoryFacts.from_json(item.get("facts", {})),

@@ -58,9 +58,9 @@ class AwsNotifier:
         detail = {"schema_version": SCHEMA_VERSION, **announcement.detail}
         cluster_id, is_taken = detail.get("cluster_id", ""), False
         if cluster_id:
-            detail |= {name: defang_links(detail[name]) for name in ("sentence", "why")}
+            detail |= {name: defang_links(detail[name]) for name in ("message", "details")}
             detail.setdefault(
-                "command", build_command(cluster_id, {"verb": "history"}, settings.cli_options)
+                "command", build_command(cluster_id, {"action": "history"}, settings.cli_options)
             )
         entry: Any = {"Source": SOURCE, "DetailType": kind, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
@@ -71,7 +71,7 @@ class AwsNotifier:
             failure = None if is_taken else f"{taken['ErrorCode']} {taken.get('ErrorMessage', '')}"
             if is_taken and not detail.get("quiet"):
                 subject, text = (
-                    detail["sentence"][:LONGEST_SUBJECT],
+                    detail["message"][:LONGEST_SUBJECT],
                     format_email(kind, detail, settings),
                 )
                 self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
@@ -86,7 +86,7 @@ class AwsNotifier:
 
 def format_email(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
     """Return the email body: the message, its details, and the command on a line of its own."""
-    parts = [f"{detail['sentence']}\n{detail['why']}".rstrip(), f"Run:\n{detail['command']}"]
+    parts = [f"{detail['message']}\n{detail['details']}".rstrip(), f"Run:\n{detail['command']}"]
     region, url = settings.region, settings.runbook_url
     console = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
     runbook = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
@@ -95,6 +95,6 @@ def format_email(kind: str, detail: Mapping[str, Any], settings: Settings) -> st
         f"Runbook: {runbook}{detail['runbook']}"
     )
     if kind == PROBLEM_OPENED:
-        silence = build_command(detail["key"], {"verb": "silence"}, settings.cli_options)
+        silence = build_command(detail["key"], {"action": "silence"}, settings.cli_options)
         parts.append(f"To silence it for a day:\n{silence}")
     return "\n\n".join(parts) + "\n"

@@ -51,7 +51,7 @@ FAILOVERS = {
     "yes": ("good", "would work"),
     "no": ("bad", "would not work"),
     "unknown": ("warn", "unknown"),
-    "by order only": ("warn", "manual only"),
+    "manual": ("warn", "manual only"),
 }
 
 STYLE = """
@@ -191,7 +191,7 @@ _VERBS = {
     ),
     "pause": ("Pause for 1 hour", "No address moves by itself then, not even if a node dies."),
     "resume": ("Resume now", "An address may move right away."),
-    "forget": ("Forget {node}", "The arbiter no longer counts on this instance."),
+    "remove-node": ("Remove {node}", "The arbiter no longer counts on this instance."),
     "silence": ("Silence for a day", "Nobody is told of this problem or its consequences then."),
 }
 """The label of each verb that changes something, and what is said before it does."""
@@ -211,23 +211,23 @@ class Buttons:
 
     def cure(self, problem: Problem) -> list[Element]:
         """What ends a problem, where a button can; and for one that is told, its silence."""
-        asked = [problem.remediation] if problem.remediation["verb"] in _VERBS else []
+        asked = [problem.remediation] if problem.remediation["action"] in _VERBS else []
         if (
             problem.kind not in ("pause", "failover-pending", "unreadable")
             and not problem.silenced_until_ms
         ):
-            asked.append({"verb": "silence", "problem": problem.key, "minutes": 24 * 60})
+            asked.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
         return [self.verb(problem.cluster, request, problem.message) for request in asked]
 
     def switch(self, case: RuleContext, target: Node, name: str, now: str) -> Element:
         """Sends the service to a node, unless it has left the holder that the page shows."""
-        ends = {"holder": case.node_name(case.address.holder), "target": target.instance_id}
-        request = {"verb": "switchover", "resource": case.address.resource, **ends}
+        ends = {"active_node": case.node_name(case.address.holder), "target": target.instance_id}
+        request = {"action": "switchover", "resource": case.address.resource, **ends}
         return self.verb(case.state.cluster_id, request, now, name)
 
     def verb(self, cluster: str, request: Mapping[str, Any], now: str, name: str = "") -> Element:
         """Calls the API function after a question, which says what is true `now`."""
-        label, does = (text.format(name=name, **request) for text in _VERBS[request["verb"]])
+        label, does = (text.format(name=name, **request) for text in _VERBS[request["action"]])
         payload = {**request, "cluster": cluster, "by": BY}
         if "target" in request:
             # Pressed twice it is one order. With the page's time, a button is not dead for good.

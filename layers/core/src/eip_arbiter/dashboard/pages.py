@@ -231,7 +231,7 @@ def cluster_page(
     """The page; `zones` are by instance id, `lines` newest first, `outside` by address."""
     cases = [each.context for each in cluster.addresses]
     may_pause = cases and not cases[0].is_paused and cluster.severity != CRITICAL
-    pause = {"verb": "pause", "minutes": 60}
+    pause = {"action": "pause", "minutes": 60}
     ends = [buttons.verb(cluster.cluster_id, pause, cluster.message)] if may_pause else []
     head = element(
         "div",

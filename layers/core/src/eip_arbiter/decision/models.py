@@ -21,7 +21,7 @@ from eip_contract.vote import REFUSED, Ballot, Vote
 # Milliseconds throughout. `docs/timing.md` argues the defaults, and says how they fit together.
 
 DRIFT_RULE = "R080"
-MANUAL_RULE = "move"
+MANUAL_RULE = "move-ip"
 """Stands for the rule where an operator moved the address: the only grant without a claim."""
 EXCLUSIVE_QUORUM_MODES = ("majority", "device")
 """Where quorum means that no other side has it; in `two_node` both halves have it."""

@@ -57,7 +57,7 @@ class Problem:
     severity: str
     message: str
     details: str = ""
-    remediation: Mapping[str, Any] = field(default_factory=lambda: {"verb": "doctor"})
+    remediation: Mapping[str, Any] = field(default_factory=lambda: {"action": "doctor"})
     command: str = ""
     since_ms: int = 0
     grace_ms: int = 100_000
@@ -80,13 +80,13 @@ class Problem:
         return {
             "key": self.key,
             "kind": self.kind,
-            "about": self.subject,
+            "subject": self.subject,
             "severity": self.severity,
-            "sentence": self.message,
-            "why": self.details,
+            "message": self.message,
+            "details": self.details,
             "command": self.command,
             "since_ms": self.since_ms,
-            "action": self.remediation["verb"],
+            "action": self.remediation["action"],
             "runbook": RUNBOOK_SECTIONS[self.kind],
             "cause": self.cause or None,
             "silenced_until_ms": self.silenced_until_ms or None,

@@ -91,13 +91,13 @@ class AddressHealth:
 
     @property
     def failover(self) -> str:
-        """Whether a failover would work now: yes, no, unknown, or by order only."""
+        """Whether a failover would work now: yes, no, unknown, or manual."""
         if self.outage or len(self.running_nodes) > 1:
             return "no"
         if self.context.request_address.request:
             return "unknown"
         is_held = self.readiness.verdict == "yes" and self.context.is_paused
-        return "by order only" if is_held else self.readiness.verdict
+        return "manual" if is_held else self.readiness.verdict
 
 
 def find_problems(
@@ -232,7 +232,7 @@ class _Finder:
                 remediation=request,
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
-                grace_ms=AT_WORK_MS if request["verb"] == "status" else SOON_MS,
+                grace_ms=AT_WORK_MS if request["action"] == "status" else SOON_MS,
             )
         if len(served.running_nodes) > 1:
             fact = f"{join_names(served.running_nodes)} run {address.resource} at the same time"
@@ -243,7 +243,7 @@ class _Finder:
         if order:
             fact = f"the service is being moved to {case.node_name(order.target)}, as an operator asked"
             which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
-            more: dict[str, Any] = {"remediation": {"verb": "cancel", **which}}
+            more: dict[str, Any] = {"remediation": {"action": "cancel", **which}}
             why = (
                 describe_progress(case, order),
                 f"the request ends at {format_deadline(order.until_ms, case.now_ms)}",
@@ -322,7 +322,10 @@ class _Finder:
             more["since_ms"] = node.report.sent_at_ms if node.report else 0
             todo = f"check that {node.instance_id} is up, and that its agent runs"
         if liveness.shutdown_state(node) == "terminated" and node is not case.holder:
-            more["remediation"], todo = {"verb": "forget", "node": node.instance_id}, "replace it"
+            more["remediation"], todo = (
+                {"action": "remove-node", "node": node.instance_id},
+                "replace it",
+            )
         return self._problem("node", node.instance_id, fact, f"{node.name} {why}", todo, **more)
 
     def _of_the_cluster(self, case: RuleContext) -> Iterator[Problem]:
@@ -331,7 +334,7 @@ class _Finder:
             ends = format_deadline(snapshot.paused_until_ms, case.now_ms)
             fact = f"automatic failover is paused until {ends}"
             who = [f"paused {snapshot.paused_by}"] if snapshot.paused_by else []
-            yield self._problem("pause", "", fact, *who, remediation={"verb": "resume"})
+            yield self._problem("pause", "", fact, *who, remediation={"action": "resume"})
         heard = [
             (n, n.report)
             for n in snapshot.verified_nodes.values()
@@ -490,7 +493,7 @@ class HealthChecker:
         except Exception as error:  # noqa: BLE001 - one broken item must not hide all the others
             why = f"{type(error).__name__}: {error}"
         said = f"The state of {cluster_id} cannot be read.", f"Reason: {sanitize(why)}."
-        command = build_command(cluster_id, {"verb": "doctor"}, self.cli_options)
+        command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
         unread = Problem(cluster_id, "", "unreadable", CRITICAL, *said, command=command)
         return ClusterHealth(cluster_id, (unread,))
 

@@ -366,22 +366,22 @@ def suggest_remediation(case: RuleContext, word: Ec2Findings) -> dict[str, Any]:
     if case.is_paused and (
         is_astray or any(_asks(case, node) for node in list_standby_nodes(case))
     ):
-        return {"verb": "resume"}
+        return {"action": "resume"}
     nodes = [*list_standby_nodes(case), *([case.holder] if case.holder else [])]
     is_at_work = any(
         case.resource_state(n) == "starting" and not unreachable_reason(case, n) for n in nodes
     )
     if is_astray or is_at_work or case.request_address.request:
-        return {"verb": "doctor" if is_astray else "status"}
+        return {"action": "doctor" if is_astray else "status"}
     # What nothing speaks against comes before what somebody may have meant to keep out.
     nodes.sort(key=lambda node: bool(not_ready_reason(case, node)))
     target = next((node for node in nodes if _could_be_forced(case, node, word)), None)
     if target is None:
-        return {"verb": "doctor"}
+        return {"action": "doctor"}
     is_named = len(case.state.find_nodes(target.name)) == 1 and "." not in target.name
     which = {"resource": case.address.resource} if len(case.state.addresses) > 1 else {}
     name = target.name if is_named else target.instance_id
-    return {"verb": "failover", "target": name, "force": True, **which}
+    return {"action": "failover", "target": name, "force": True, **which}
 
 
 def _asks(case: RuleContext, node: Node) -> bool:

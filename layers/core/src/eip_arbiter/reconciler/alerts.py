@@ -79,7 +79,7 @@ def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_ask
             f"Silenced until {format_time(problem.silenced_until_ms)}, not over: {problem.message}"
         )
         return replace(episode, notified_severity=""), _event(
-            PROBLEM_RESOLVED, episode, now_ms, sentence=said
+            PROBLEM_RESOLVED, episode, now_ms, message=said
         )
     if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED:
         return episode, None
@@ -87,7 +87,8 @@ def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_ask
     if before and episode.notified_severity:
         is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(episode.notified_severity)
         has_cure = (
-            problem.remediation["verb"] in CURES and before.problem.remediation["verb"] not in CURES
+            problem.remediation["action"] in CURES
+            and before.problem.remediation["action"] not in CURES
         )
         is_due = is_worse or has_cure
         is_due = is_due or (episode.notified_at_ms < problem.since_ms and lasts_ms >= AGAIN_MS)
@@ -99,7 +100,7 @@ def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_ask
     often += f" gone for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     why = (problem.details + often * (episode.count >= FLAP_THRESHOLD)).strip()
     episode = replace(episode, notified_severity=problem.severity, notified_at_ms=now_ms)
-    return episode, _event(PROBLEM_OPENED, episode, now_ms, why=why)
+    return episode, _event(PROBLEM_OPENED, episode, now_ms, details=why)
 
 
 def _gone(before: AlertState, cluster: ClusterHealth, now_ms: int) -> Step:
@@ -113,13 +114,13 @@ def _gone(before: AlertState, cluster: ClusterHealth, now_ms: int) -> Step:
     problem = episode.problem
     lasted = f"It lasted about {format_duration(episode.cleared_at_ms - problem.since_ms)}."
     why = f"{f'It happened {episode.count} times.' if is_often else lasted} Now: {cluster.message}"
-    said = {"sentence": f"Resolved: {problem.message}", "why": why}
+    said = {"message": f"Resolved: {problem.message}", "details": why}
     return replace(episode, notified_severity=""), _event(PROBLEM_RESOLVED, episode, now_ms, **said)
 
 
 def _event(kind: str, episode: AlertState, now_ms: int, **said: str) -> Notification:
     problem = episode.problem
-    more = {"cluster_id": problem.cluster, "at_ms": now_ms, "times": max(episode.count, 1)}
+    more = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(episode.count, 1)}
     detail = {**problem.to_json(), **more, **said}
     if kind == PROBLEM_RESOLVED:
         # The remediation for a resolved problem may do harm; the announcer adds `history` instead.

@@ -415,7 +415,7 @@ class _Run:
         for each in news:
             arbiter.notifier.enqueue(each)
             if arbiter.notifier.flush():
-                lines.append(f"{each.detail['sentence']} {each.detail['why']}".rstrip())
+                lines.append(f"{each.detail['message']} {each.detail['details']}".rstrip())
             else:
                 episodes[each.detail["key"]] = restore_unsent(each.detail["key"], episodes, seen)
         # The next outage is another one than that which somebody silenced.
