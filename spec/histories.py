@@ -17,7 +17,7 @@ from typing import Any
 
 NOBODY = "nobody"
 EVERY_RESOURCE = "*"
-TAKEN_OUT, RENAMED, ADDED = "taken_out", "renamed", "added"
+TAKEN_OUT, ADDED = "taken_out", "added"
 """What EC2's tags changed, in place of a rule."""
 BY_HAND = "move-ip"
 
@@ -25,7 +25,7 @@ _GOING = ("shutting-down", "stopping", "stopped", "terminated")
 _RUNS = ("started", "starting")
 _PACEMAKER_RUNS = ("online", "standby", "maintenance", "pending")
 
-_TAG_CHANGES = {"node_removed": TAKEN_OUT, "renamed": RENAMED, "added": ADDED}
+_TAG_CHANGES = {"node_removed": TAKEN_OUT, "added": ADDED}
 
 # The wording of releases that wrote no `facts`. Do not update it when a message changes.
 _SAYS = {
@@ -58,7 +58,6 @@ _WHY = {
 }
 _TAGS = {
     TAKEN_OUT: re.compile(r"(?P<who>\S+) \(i-\w+\) (?:lost its tag|is tagged \S+): it has no say "),
-    RENAMED: re.compile(r"\S+ \((?P<before>.*)\) is .* from now on, by EC2's tags"),
     ADDED: re.compile(r"\S+ \(.*\) is tagged for this cluster"),
 }
 
@@ -224,7 +223,6 @@ def _read_facts(rule: str, facts: Mapping[str, Any], at_ms: int) -> dict[str, st
         "who": facts.get("node"),
         "whom": facts.get("previous_node") or facts.get("claimant"),
         "order": facts.get("request_id"),
-        "before": facts.get("previous_resource"),
     }
     if rule in ("R020", "cancel") and "ended_request_id" in facts:
         is_completed = facts.get("request_outcome") == "completed"

@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
 
-from spec.histories import ADDED, BY_HAND, EVERY_RESOURCE, RENAMED, TAKEN_OUT, Line
+from spec.histories import ADDED, BY_HAND, EVERY_RESOURCE, TAKEN_OUT, Line
 
 CLOCKS_MS = 2_000
 """So far apart may the clocks of two Lambda environments be."""
@@ -26,7 +26,7 @@ def sections(lines: Sequence[Line]) -> list[Section]:
     """The lines of each address, with those about its whole cluster.
 
     A new section begins where a table was replaced by an empty one, and where an address was
-    added to a cluster; a renamed address takes its section along.
+    added to a cluster.
     """
     found = [section for era in eras(lines) for section in _of_addresses(era)]
     for own in _clusters(lines):
@@ -72,10 +72,6 @@ def _of_addresses(era: Sequence[Line]) -> list[Section]:
             for section in open_sections.values():
                 section.append(line)
             continue
-        if line.rule == RENAMED and line.says["before"] in open_sections:
-            before = open_sections.pop(line.says["before"])
-            closed += [open_sections.pop(line.resource, [])]
-            open_sections[line.resource] = before
         if line.rule == ADDED:
             closed += [open_sections.pop(line.resource, [])]
         open_sections.setdefault(line.resource, list(everywhere)).append(line)

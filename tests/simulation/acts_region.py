@@ -36,21 +36,15 @@ def _restart_agents(scene: Scene) -> None:
 
 
 def later_address(scene: Scene) -> End | None:
-    """A second address takes the first one's place on the interfaces, as the tags say now.
+    """Tag a second floating IP for the cluster, and then add its resource to Pacemaker.
 
-    The runbook has the agents restarted after it; some forget that for a while.
+    The operator restarts the agents either immediately or after a delay.
     """
     ec2, cluster = scene.world.region.ec2, scene.cluster
     ours = {i: a for i, (owner, a) in ec2.addresses.items() if owner == cluster.cluster_id}
     later = [i for i in ours if i in ec2.untagged]
     if not later:
         return None
-    for allocation_id, address in ours.items():
-        if address.private_ip_index is None:
-            continue
-        index = 0 if allocation_id in later else 1
-        changed = dataclasses.replace(address, private_ip_index=index)
-        ec2.addresses[allocation_id] = (cluster.cluster_id, changed)
     ec2.untagged.difference_update(later)
     seconds = 0.0 if scene.fault.amount < 0.7 else 20.0
     resource = ours[later[0]].resource

@@ -88,9 +88,9 @@ def test_without_the_history_it_is_unknown(cluster: Cluster, local: Local, ask: 
     assert cluster.operate("history")["outcome"] == "refused"
 
 
-def test_an_address_that_tags_rename_meanwhile(
+def test_request_reports_an_address_that_was_removed_concurrently(
     cluster: Cluster, local: Local, ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    renamed = replace(cluster.snapshot, addresses={})
-    monkeypatch.setattr(type(local.arbiter), "reconcile_after_command", lambda *_: renamed)
+    removed = replace(cluster.snapshot, addresses={})
+    monkeypatch.setattr(type(local.arbiter), "reconcile_after_command", lambda *_: removed)
     assert ask().endswith("eip has no address")

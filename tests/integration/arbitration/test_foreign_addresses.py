@@ -110,7 +110,7 @@ class TestWhoMayOnlyTag:
         for _ in range(2):
             watched.look()
             local.hear(mine.runs("n1"), after_seconds=20)
-        assert (mine.address.allocation_id, len(theirs.moves())) == (allocation(theirs), 1)
+        assert (mine.address.allocation_id, len(theirs.moves())) == (allocation(mine), 1)
 
     def test_gets_it_once_it_is_free(self, refused: Cluster, local: Local) -> None:
         local.ec2.disassociate_address(AssociationId=refused.address.association_id)

@@ -152,10 +152,9 @@ class TestAnAddress:
         assert "private-ip-index is 'second'" in watched.problems
         assert TAG_CLUSTER not in watched.problems
 
-    def test_that_is_tagged_for_another_private_address_later_is_moved_there(
+    def test_stays_on_its_private_ip_if_agents_restart_after_its_index_tag_changes(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
-        """All agents restart, or none does: the reconciler sees it as well."""
         for name in ("n1", "n2"):
             interface = cluster.world.nodes[name].interface_id
             ec2.assign_private_ip_addresses(
@@ -165,9 +164,9 @@ class TestAnAddress:
         for incarnation in (2, 3):
             watched.local.hear(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
             watched.local.hear(cluster.stands_by("n2", incarnation=incarnation))
-        assert cluster.address.private_ip_index == 1
+        assert cluster.address.private_ip_index == 0
         (place,) = ec2.describe_addresses(AllocationIds=[allocation(cluster)])["Addresses"]
-        assert place["PrivateIpAddress"] == node(cluster, "n1").private_ips[1]
+        assert place["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
 
 
 class TestANode:
@@ -195,10 +194,10 @@ class TestANode:
         assert node(cluster, "n2").tag_errors == ""
 
     def test_that_claims_without_its_private_address_is_looked_at_again(
-        self, ec2: Any, watched: Watched, cluster: Cluster
+        self, ec2: Any, local: Local, cluster: Cluster
     ) -> None:
         """The secondary private address moves to a node right before its resource starts there."""
-        local, n1, n2 = watched.local, cluster.world.nodes["n1"], cluster.world.nodes["n2"]
+        n1, n2 = cluster.world.nodes["n1"], cluster.world.nodes["n2"]
         floating = n1.private_ips[0].rpartition(".")[0] + ".77"
 
         def assign(interface: str) -> None:
@@ -210,10 +209,12 @@ class TestANode:
 
         assign(n1.interface_id)
         tag(ec2, allocation(cluster), "private-ip-index", "1")
+        local.hear(cluster.claims("n1", lost=()))
+        local.hear(cluster.stands_by("n2"))
         local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
-        local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
-        assert cluster.address.private_ip_index == 1
-        local.hear(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=60)
+        assert (cluster.holder, cluster.address.private_ip_index) == ("n1", 1)
+        # The wait resets the Describe backoff that began when n2 registered.
+        local.hear(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=600)
         ec2.unassign_private_ip_addresses(
             NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[floating]
         )

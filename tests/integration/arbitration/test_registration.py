@@ -162,30 +162,20 @@ def exchange(aws: EmbeddedAws, cluster: Cluster) -> str:
     return str(new["PublicIp"])
 
 
-def test_an_elastic_ip_that_was_exchanged_is_put_where_the_old_one_was(
+def test_agent_restart_does_not_replace_a_granted_elastic_ip(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.address
-    new_ip = exchange(aws, cluster)
+    exchange(aws, cluster)
     local.hear(cluster.stands_by("n2", incarnation=2))
-    after = cluster.address
-    assert f"{new_ip} takes the place of {before.ip} for eip" in str(local.told)
-    assert (after.ip, after.association_id, after.interface_id) == (new_ip, None, None)
-    assert (after.holder, after.term, after.rule) == (before.holder, before.term, before.rule)
-    local.hear(cluster.claims("n2", incarnation=2))
-    assert cluster.holder == "n1", "no claim is won by it"
-    local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=65)
-    local.hear(cluster.runs("n1"))  # it has the old one only
-    assert (cluster.holder, cluster.address.rule) == ("n1", "R080")
-    (place,) = aws.client("ec2", "looks").describe_addresses(PublicIps=[new_ip])["Addresses"]
-    assert place["NetworkInterfaceId"] == cluster.world.nodes["n1"].interface_id
+    assert cluster.snapshot.addresses == {"eip": before}
 
 
-def test_an_exchange_that_loses_its_race_comes_with_the_next_start(
+def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
-    local.settle_on_n1(cluster)
+    local.hear(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
     old_ip, new_ip = cluster.public_ip, exchange(aws, cluster)
     store = local.arbiter.store
 
@@ -198,12 +188,13 @@ def test_an_exchange_that_loses_its_race_comes_with_the_next_start(
             return store.readdress(snapshot, addresses)
 
     arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=Overtaken())
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=10)
     local.arbiter = arbiter
     assert cluster.address.ip == old_ip
-    assert "takes the place" not in str(local.told)
-    local.hear(cluster.stands_by("n2", incarnation=3), after_seconds=5)
+    assert "is tagged for this cluster" not in str(local.told)
+    local.hear(cluster.stands_by("n2", incarnation=3), after_seconds=10)
     assert cluster.address.ip == new_ip
+    assert "is tagged for this cluster" in str(local.told)
 
 
 def untag(aws: EmbeddedAws, resource: str) -> None:

@@ -6,13 +6,14 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from eip_arbiter.api.commands import leave
 from eip_arbiter.api.queries import Inspection
 from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
-from eip_contract.report import ReportRejected, ResourceState
+from eip_contract.report import ReportRejected
 from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 from support.local_reconciler import Watched
 
 from lab.embedded.cloud import EmbeddedAws
@@ -158,15 +159,68 @@ class TestAnAddress:
     def allocation(self, watched: Watched, resource: str = "eip") -> str:
         return watched.cluster.world.addresses[resource].allocation_id
 
-    def test_that_is_renamed_keeps_its_holder_and_its_term(
+    @pytest.mark.parametrize(
+        ("key", "registered", "tagged"),
+        [(RESOURCE_TAG, "eip", "vip"), (PRIVATE_IP_INDEX_TAG, "0", "1")],
+    )
+    def test_with_an_edited_tag_stays_and_fails_over_and_is_reported_until_restored(
+        self,
+        aws: EmbeddedAws,
+        watched: Watched,
+        inspection: Inspection,
+        *,
+        key: str,
+        registered: str,
+        tagged: str,
+    ) -> None:
+        cluster, ec2 = watched.cluster, aws.client("ec2", "looks")
+        before, since = cluster.address, aws.journal.now()
+        tag(ec2, self.allocation(watched), key, tagged)
+        for _ in range(2):
+            watched.local.wait(120)
+            watched.calm()
+            watched.look(1)
+        assert (cluster.snapshot.addresses, cluster.moves(since)) == ({"eip": before}, [])
+        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"]
+        name = key.removeprefix("eip-arbiter:")
+        mismatch = (
+            f"registered with {name}={registered} but tagged {name}={tagged}: "
+            "restore the tag, or run 'leave' and then 'join' to apply it"
+        )
+        assert mismatch in watched.problems
+        assert mismatch in str(watched.heard.said[0].detail)
+        (problem,) = inspection.doctor({"cluster": cluster.id})["problems"]
+        assert mismatch in str(problem)
+
+        watched.local.hear(watched.local.n1_dies(cluster))
+        assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
+
+        tag(ec2, self.allocation(watched), key, registered)
+        watched.look(1)
+        assert "registered with" not in watched.problems
+
+    def test_with_an_edited_tag_gets_the_new_value_after_leave_and_a_new_report(
         self, ec2: Any, watched: Watched
     ) -> None:
-        before = watched.cluster.address
+        cluster, local = watched.cluster, watched.local
         tag(ec2, self.allocation(watched), RESOURCE_TAG, "vip")
+        watched.look(600)
+        assert set(cluster.snapshot.addresses) == {"eip"}
+        table = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
+        leave(local.arbiter, table, {"cluster": cluster.id, "gone": ["n1", "n2"]})
+        local.hear(cluster.stands_by("n2", incarnation=2))
         watched.look(1)
-        (after,) = watched.cluster.snapshot.addresses.values()
-        assert (after.resource, after.allocation_id) == ("vip", before.allocation_id)
-        assert (after.holder, after.term) == (before.holder, before.term)
+        assert set(cluster.snapshot.addresses) == {"vip"}
+        assert "registered with" not in watched.problems
+
+    def test_that_is_retired_reports_a_new_address_with_its_resource_name(
+        self, ec2: Any, watched: Watched
+    ) -> None:
+        untag(ec2, self.allocation(watched))
+        new = ec2.allocate_address(Domain="vpc")
+        tag(ec2, new["AllocationId"], CLUSTER_TAG, watched.cluster.id)
+        watched.look(7_200)
+        assert f"but tagged on {new['PublicIp']}" in watched.problems
 
     def test_that_is_tagged_for_another_cluster_leaves_this_one_at_risk_while_its_nodes_report(
         self,
@@ -222,42 +276,6 @@ class TestAnAddress:
         tag(ec2, second, CLUSTER_TAG, watched.cluster.id)
         watched.look(1)
         assert set(watched.cluster.snapshot.addresses) == {"eip", "vip"}
-
-
-def test_two_addresses_that_exchange_their_places_are_each_moved_once(
-    aws: EmbeddedAws, new_cluster: Callable[..., Cluster], local: Local
-) -> None:
-    cluster = new_cluster(resources=("eip", "vip"))
-    both = {name: ResourceState("started", 60_000) for name in ("eip", "vip")}
-    has = tuple(address.public_ip for address in cluster.world.addresses.values())
-    local.hear(cluster.claims("n1", lost=(), resources=both, awaiting=("eip", "vip")))
-    local.hear(cluster.stands_by("n2"))
-    watched = Watched(local, cluster)
-    ec2 = aws.client("ec2", "looks")
-    eip, vip = (cluster.world.addresses[name].allocation_id for name in ("eip", "vip"))
-    terms = {r: a.term for r, a in cluster.snapshot.addresses.items()}
-    since = aws.journal.now()
-    tag(ec2, eip, PRIVATE_IP_INDEX_TAG, "1")
-    tag(ec2, vip, PRIVATE_IP_INDEX_TAG, "0")
-    ips = cluster.world.nodes["n1"].private_ips
-    for _ in range(4):
-        local.hear(cluster.runs("n1", resources=both, public_ips=has), after_seconds=9)
-        local.hear(cluster.stands_by("n2"))
-        watched.look(1)
-    found = ec2.describe_addresses(AllocationIds=[eip, vip])["Addresses"]
-    where = {a["AllocationId"]: a["PrivateIpAddress"] for a in found}
-    assert where == {eip: ips[1], vip: ips[0]}
-    calls = [call.operation for call in cluster.calls(since, "local")]
-    assert calls.count("AssociateAddress") - calls_dry(cluster, since) == 2
-    after = cluster.snapshot.addresses
-    assert {r: (a.term, a.phase) for r, a in after.items()} == {
-        r: (term, Phase.SETTLED) for r, term in terms.items()
-    }
-    assert {cluster.instance("n1")} == {a.holder for a in after.values()}
-
-
-def calls_dry(cluster: Cluster, since: float) -> int:
-    return sum(call.outcome == "DryRunOperation" for call in cluster.calls(since, "local"))
 
 
 def test_instances_are_read_page_by_page(

@@ -52,7 +52,7 @@ def test_history_entry_of_an_older_release_is_read_without_rule_and_facts() -> N
 def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
     facts = HistoryFacts(
         "n2", "n1", "n3", "ops-2", "ops-1", RequestOutcome.REPLACED, "alice", 5,
-        TagChange.RENAMED, "vip", "why"
+        TagChange.ADDED, "why"
     )  # fmt: skip
     entry = HistoryEntry(
         "web", 3, "eip", 1, 2, "update", "failover: any: text", "{}", "failover", facts

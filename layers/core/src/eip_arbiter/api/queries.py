@@ -448,7 +448,7 @@ def _looked(
 ) -> CheckResult:
     now_ms = judge.clock()
     try:
-        waits = plan_sync(snapshot, found.for_cluster(snapshot).addresses, now_ms).tag_errors
+        waits = plan_sync(snapshot, found.for_cluster(snapshot).addresses).tag_errors
     except ReportRejected as refused:
         waits = (str(refused),)
     words: Mapping[str, Any] = {

@@ -237,7 +237,7 @@ class Arbiter:
             snapshot = self._vote(snapshot)
             for resource in list(snapshot.addresses):
                 if resource not in snapshot.addresses:
-                    continue  # EC2's tags have renamed it meanwhile.
+                    continue  # A concurrent tag sync or `leave` has removed the IP.
                 decision = decide(snapshot, resource, self.policy, self.clock())
                 address = snapshot.addresses[resource]
                 if not isinstance(decision, Keep):

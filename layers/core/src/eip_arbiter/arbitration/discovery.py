@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from eip_contract.report import NodeReport, ReportRejected
 
@@ -64,9 +64,7 @@ class Discovery:
             )
         before = self.store.read(cluster_id) or ClusterState(cluster_id, 0)
         if not before.addresses:
-            plan_sync(
-                before, tagged, self.clock()
-            )  # A double is refused before anything is written.
+            plan_sync(before, tagged)  # Reject ambiguous tags before anything is written.
         of_cluster = (*tagged, *before.addresses.values())
         node = replace(
             _for_cluster(found[1], of_cluster), registered_incarnation=report.incarnation
@@ -165,16 +163,14 @@ class Discovery:
         Raises:
             ReportRejected: reason `ambiguous_address`; nothing was changed.
         """
-        plan = plan_sync(snapshot, tagged, self.clock(), elsewhere)
+        plan = plan_sync(snapshot, tagged, elsewhere)
         if plan.addresses == snapshot.addresses:
             return snapshot, plan.tag_errors
         outcome = self.store.readdress(snapshot, plan.addresses)
         if not isinstance(outcome, Committed):
             return snapshot, plan.tag_errors
-        resources = {a.allocation_id: a.resource for a in snapshot.addresses.values()}
         for change, address, sentence in plan.changes:
-            before = resources[address.allocation_id] if change is TagChange.RENAMED else ""
-            facts = HistoryFacts(tag_change=change, previous_resource=before)
+            facts = HistoryFacts(tag_change=change)
             self.telemetry.decided(change.value, sentence, cluster=snapshot.cluster_id)
             self.store.append_history(self._line(snapshot, address, sentence, facts))
         return outcome.state, plan.tag_errors
@@ -353,243 +349,156 @@ def list_removable_nodes(snapshot: ClusterState) -> tuple[str, ...]:
     )
 
 
-# What a cluster's addresses become when EC2's tags say something else than the state. Pure.
+# Pure functions that compare a cluster's stored floating IPs with their EC2 tags.
 #
-# There is one entry for each allocation. Holder, term and grant stay with the allocation when its
-# resource is renamed; they stay with the resource when its Elastic IP is exchanged.
+# The first grant fixes an IP's allocation, resource name and private IP index. A later edit of
+# those tags is reported and not applied, so a typo cannot move the IP or disable its failover.
+
+_MISMATCH_REMEDY = "restore the tag, or run 'leave' and then 'join' to apply it"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SyncPlan:
-    """The addresses as they are to be, by resource.
+    """The result of comparing the stored floating IPs with their tags.
 
-    `changes`: of each what it is called, the address, and a sentence. `waits`: what of the tags is
-    not taken up yet, in words.
+    Attributes:
+        addresses: The floating IPs to store, by resource name.
+        changes: The type, the floating IP and the history message of each change.
+        tag_errors: One message for each tag that was not applied.
     """
 
-    addresses: Mapping[str, Address]
-    changes: tuple[tuple[TagChange, Address, str], ...]
-    tag_errors: tuple[str, ...]
+    addresses: dict[str, Address]
+    changes: tuple[tuple[TagChange, Address, str], ...] = ()
+    tag_errors: tuple[str, ...] = ()
+
+    def record(self, change: TagChange, address: Address, message: str) -> None:
+        """Store a new or changed floating IP, and add the change to the history."""
+        self.addresses[address.resource] = address
+        self.changes += ((change, address, f"{describe_address(address)} {message}"),)
 
 
 def plan_sync(
-    snapshot: ClusterState,
-    tagged: tuple[Address, ...],
-    now_ms: int,
-    elsewhere: Collection[str] = (),
+    state: ClusterState, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
 ) -> SyncPlan:
-    """What the state's addresses become by the tags.
+    """Return the floating IPs that the cluster has after its tags are applied.
 
-    An address that has lost its tag stays: whether that was a mistake or on purpose only time
-    tells. One that is tagged for another cluster leaves.
+    An IP that has lost its tag stays, because the tag may have been removed by mistake. An IP that
+    is tagged for another cluster is removed. An IP with an invalid tag is not changed or added.
 
     Args:
-        snapshot: the cluster as it is in the state.
-        tagged: all addresses that EC2 has tagged for the cluster.
-        now_ms: the arbiter's clock.
-        elsewhere: the allocations that EC2 has tagged for other clusters.
+        state: The stored cluster.
+        tagged: All floating IPs that are tagged for the cluster.
+        elsewhere: The allocation IDs that are tagged for other clusters.
 
     Raises:
-        ReportRejected: reason `ambiguous_address`: two addresses would displace each other, by
-            the tags alone or beside what the state has.
+        ReportRejected: With reason `ambiguous_address` if two tagged IPs have the same resource
+            name or private IP index.
     """
-    good = tuple(tag for tag in tagged if not tag.tag_errors)
-    _refuse_doubles(snapshot.cluster_id, good)
-    making = _Making(snapshot, good, now_ms, frozenset(a.allocation_id for a in tagged))
-    making.waits += (
-        f"{tag.ip} is not taken up as it is tagged: {tag.tag_errors}"
-        for tag in tagged
-        if tag.tag_errors
+    valid = tuple(tag for tag in tagged if not tag.tag_errors)
+    _refuse_doubles(state.cluster_id, valid)
+    errors = (
+        f"{t.ip} is not taken up as it is tagged: {t.tag_errors}" for t in tagged if t.tag_errors
     )
-    making.keep_untagged(elsewhere)
-    making.take_known()
-    making.take_choice()
-    making.reindex()
-    making.add_new()
-    return SyncPlan(making.entries, tuple(making.changes), tuple(making.waits))
+    plan = SyncPlan(dict(state.addresses), tag_errors=tuple(errors))
+    tagged_ids = {tag.allocation_id for tag in tagged}
+    new = []
+    for tag in valid:
+        stored = _find_stored(state, tag, tagged_ids)
+        if stored is None:
+            new.append(tag)
+        elif stored.rule or not _list_mismatches(stored, tag):
+            _update_address(plan, stored, tag)
+        else:
+            # The IP was never granted, so no node depends on it and its tags can still be fixed.
+            del plan.addresses[stored.resource]
+            new.append(tag)
+    for address in [a for a in plan.addresses.values() if a.allocation_id in elsewhere]:
+        plan.record(TagChange.REMOVED, address, "is tagged for another cluster and leaves this one")
+        del plan.addresses[address.resource]
+    for tag in new:
+        _add_address(plan, state, tag, tagged_ids)
+    return plan
 
 
-@dataclass
-class _Making:
-    """An agreement that is being made, step by step in the order of the methods.
+def _find_stored(state: ClusterState, tag: Address, tagged_ids: Collection[str]) -> Address | None:
+    """Return the stored entry of a tagged floating IP, or None if the IP is new.
 
-    `tagged` are those whose tags can be taken; whatever else is tagged for the cluster stays as it
-    is in the state, and is only in `every_allocation`.
+    An overlay IP's allocation ID lists its route tables, so the ID changes when a table is tagged
+    or untagged. Such an IP is recognized by its destination.
     """
+    for stored in state.addresses.values():
+        is_same_overlay_ip = stored.private_ip_index is None and stored.ip == tag.ip
+        if stored.allocation_id == tag.allocation_id or (
+            is_same_overlay_ip and stored.allocation_id not in tagged_ids
+        ):
+            return stored
+    return None
 
-    snapshot: ClusterState
-    tagged: tuple[Address, ...]
-    now_ms: int
-    every_allocation: frozenset[str]
-    entries: dict[str, Address] = field(default_factory=dict)
-    changes: list[tuple[TagChange, Address, str]] = field(default_factory=list)
-    waits: list[str] = field(default_factory=list)
-    new: list[Address] = field(default_factory=list)
 
-    @property
-    def allocations(self) -> frozenset[str]:
-        """Those that are tagged for this cluster."""
-        return frozenset(address.allocation_id for address in self.tagged)
-
-    def keep_untagged(self, elsewhere: Collection[str]) -> None:
-        """What is not tagged for this cluster stays, unless it is tagged for another one."""
-        names = {tag.resource for tag in self.tagged}
-        for resource, address in self.snapshot.addresses.items():
-            if address.allocation_id in self.allocations:
-                continue
-            if address.allocation_id not in elsewhere:
-                self.entries[resource] = address
-            elif resource not in names:
-                sentence = (
-                    f"{describe_address(address)} is tagged for another cluster and leaves this one"
-                )
-                self.changes.append((TagChange.REMOVED, address, sentence))
-
-    def take_known(self) -> None:
-        """Each tagged address of which the state knows the allocation, or the resource."""
-        known = {address.allocation_id: address for address in self.snapshot.addresses.values()}
-        for tag in self.tagged:
-            there = self.snapshot.addresses.get(tag.resource)
-            mine = known.get(tag.allocation_id)
-            if mine is not None and mine.resource == tag.resource:
-                is_same = (mine.interface_id, mine.is_foreign) == (tag.interface_id, tag.is_foreign)
-                self.entries[tag.resource] = mine if mine.rule or is_same else _exchanged(mine, tag)
-            elif mine is not None:
-                _refuse_taken_name(self.snapshot.cluster_id, tag, there)
-                sentence = f"{describe_address(mine)} is {tag.resource} from now on, by EC2's tags"
-                self._change(TagChange.RENAMED, replace(mine, resource=tag.resource), sentence)
-            elif there is not None and there.allocation_id not in self.every_allocation:
-                self._change(TagChange.EXCHANGED, _exchanged(there, tag), _of_exchange(there, tag))
-            else:
-                self.new.append(tag)
-
-    def take_choice(self) -> None:
-        """What people choose by a tag alone: whether the service may start without it."""
-        for tag in self.tagged:
-            entry = self.entries.get(tag.resource)
-            if entry is not None and entry.require_address != tag.require_address:
-                does = "waits for it" if tag.require_address else "may start without it"
-                sentence = (
-                    f"the service of {describe_address(tag)} {does} from now on, by EC2's tags"
-                )
-                entry = replace(entry, require_address=tag.require_address)
-                self._change(TagChange.START_POLICY_CHANGED, entry, sentence)
-
-    def reindex(self) -> None:
-        """All other private addresses at once, or none: by halves, two would have one place."""
-        moved = [(self.entries[tag.resource], tag) for tag in self.tagged if self._is_moved(tag)]
-        reasons = (_must_wait(self.snapshot, entry, tag, self.now_ms) for entry, tag in moved)
-        self.waits += (why for why in reasons if why)
-        names = {tag.resource for _, tag in moved}
-        # One that has lost its tag, or that this list is too old to know of, keeps its place.
-        taken = {e.private_ip_index for r, e in self.entries.items() if r not in names} - {None}
-        self.waits += (
-            f"{describe_address(tag)} is moved once private address number {tag.private_ip_index} is free"
-            for _, tag in moved
-            if tag.private_ip_index in taken
+def _list_mismatches(stored: Address, tag: Address) -> tuple[str, ...]:
+    """Return a message for each fixed value of a stored floating IP that its tags contradict."""
+    return tuple(
+        f"{stored.ip} is registered with {name}={old} but tagged {name}={new}: {_MISMATCH_REMEDY}"
+        for name, old, new in (
+            ("resource", stored.resource, tag.resource),
+            ("private-ip-index", stored.private_ip_index, tag.private_ip_index),
         )
-        for entry, tag in moved if not self.waits else ():
-            sentence = (
-                f"{describe_address(tag)} belongs on its node's private address number {tag.private_ip_index} "
-                "from now on, by EC2's tags"
-            )
-            self._change(TagChange.REINDEXED, _reindexed(entry, tag, self.now_ms), sentence)
-
-    def _is_moved(self, tag: Address) -> bool:
-        entry = self.entries.get(tag.resource)
-        return entry is not None and entry.private_ip_index != tag.private_ip_index
-
-    def add_new(self) -> None:
-        """Each with a term as high as any: a resource's terms grow, whichever address had it."""
-        taken = {e.private_ip_index: e for e in self.entries.values() if self._is_in_use(e)}
-        taken.pop(None, None)  # There is room for any number of those.
-        term = max((address.term for address in self.snapshot.addresses.values()), default=0)
-        for tag in self.new:
-            if tag.private_ip_index in taken:
-                self.waits.append(
-                    f"{describe_address(tag)} is added once private address number {tag.private_ip_index} is "
-                    f"free, where {describe_address(taken[tag.private_ip_index])} is"
-                )
-            else:
-                self._change(
-                    TagChange.ADDED,
-                    replace(tag, term=term),
-                    f"{describe_address(tag)} is tagged for this cluster",
-                )
-
-    def _is_in_use(self, entry: Address) -> bool:
-        """Whether it is tagged, or has lost its tag while a node still speaks of its resource."""
-        reports = (node.report for node in self.snapshot.verified_nodes.values())
-        spoken_of = any(report and entry.resource in report.resources for report in reports)
-        return entry.allocation_id in self.every_allocation or spoken_of
-
-    def _change(self, what: TagChange, address: Address, sentence: str) -> None:
-        self.entries[address.resource] = address
-        self.changes.append((what, address, sentence))
+        if old != new
+    )
 
 
-def _of_exchange(known: Address, tag: Address) -> str:
-    if known.ip == tag.ip:
-        what = tag.allocation_id.partition(":")[0]  # what follows names the address once more
-        return f"{describe_address(tag)} is {what} from now on, by EC2's tags"
-    return f"{tag.ip} takes the place of {known.ip} for {tag.resource}, by EC2's tags"
-
-
-def _exchanged(known: Address, tag: Address) -> Address:
-    """The entry is of another Elastic IP now, or of one that has moved before its first grant.
-
-    The holder and the term stay, so nobody wins or loses a claim by it; R080 associates it once
-    the holder tells that it is not there. One that is in use outside the cluster inherits no grant.
-    """
-    return replace(
-        replace(known, holder=None, rule="", phase=Phase.SETTLED) if tag.is_foreign else known,
-        discovered_at_ms=tag.discovered_at_ms,
-        is_foreign=tag.is_foreign,
+def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
+    """Apply the route tables, the start policy and, before the first grant, the location."""
+    located = replace(
+        stored,
         allocation_id=tag.allocation_id,
-        ip=tag.ip,
-        kind=tag.kind,
         association_id=tag.association_id,
         interface_id=tag.interface_id,
+        discovered_at_ms=tag.discovered_at_ms,
+        is_foreign=tag.is_foreign and not stored.rule,
     )
-
-
-def _must_wait(snapshot: ClusterState, entry: Address, tag: Address, now_ms: int) -> str | None:
-    """Why another private address is not taken up yet, or None.
-
-    All of a cluster wait for each other: taken up by halves, two addresses could have one place.
-    """
-    holder = snapshot.nodes.get(entry.holder) if entry.holder else None
-    why = None
-    if now_ms < snapshot.paused_until_ms:
-        why = "the cluster is paused"
-    elif entry.phase is Phase.MOVING and now_ms < entry.deadline_ms:
-        why = "it is being moved"
-    elif holder and holder.interface_problem(tag.private_ip_index):
-        why = f"{holder.name} has no such private address"
-    tagged = f"is tagged eip-arbiter:private-ip-index={tag.private_ip_index}"
-    return f"{describe_address(tag)} {tagged}, which waits: {why}" if why else None
-
-
-def _reindexed(entry: Address, tag: Address, now_ms: int) -> Address:
-    """Under the grant in force; R031 puts it on the other private address of the same node."""
-    entry = replace(entry, private_ip_index=tag.private_ip_index)
-    if entry.holder is None:
-        return entry
-    return replace(entry, phase=Phase.MOVING, deadline_ms=now_ms, changed_at_ms=now_ms)
-
-
-def _refuse_taken_name(cluster_id: str, tag: Address, there: Address | None) -> None:
-    """Another address has the new name in the state.
-
-    Raises:
-        ReportRejected: reason `ambiguous_address`.
-    """
-    if there is not None and there.allocation_id != tag.allocation_id:
-        raise ReportRejected(
-            "ambiguous_address",
-            f"{tag.ip} of cluster {cluster_id} is tagged eip-arbiter:resource="
-            f"{tag.resource}, which is {there.ip} in the state; give it another name",
+    has_moved = (stored.interface_id, stored.is_foreign) != (tag.interface_id, tag.is_foreign)
+    if stored.allocation_id != tag.allocation_id:
+        # This applies despite a mismatch. Otherwise a move would skip a table or be refused.
+        tables = tag.allocation_id.partition(":")[0]
+        plan.record(TagChange.ROUTE_TABLES_CHANGED, located, f"now uses the route tables {tables}")
+    elif has_moved and not stored.rule:
+        plan.addresses[stored.resource] = located
+    plan.tag_errors += _list_mismatches(stored, tag)
+    if stored.require_address != tag.require_address:
+        address = replace(plan.addresses[stored.resource], require_address=tag.require_address)
+        policy = "waits for it" if tag.require_address else "may start without it"
+        plan.record(
+            TagChange.START_POLICY_CHANGED, address, f"has a new start policy: its service {policy}"
         )
+
+
+def _add_address(
+    plan: SyncPlan, state: ClusterState, tag: Address, tagged_ids: Collection[str]
+) -> None:
+    """Add a newly tagged floating IP, unless its resource name or private IP index is in use."""
+    same_name = plan.addresses.get(tag.resource)
+    if same_name and (same_name.rule or same_name.allocation_id in tagged_ids):
+        mismatch = f"{tag.resource} is registered with {same_name.ip} but tagged on {tag.ip}"
+        plan.tag_errors += (f"resource {mismatch}: {_MISMATCH_REMEDY}",)
+        return
+    # An untagged IP keeps its private IP while a node still reports its resource.
+    reported = {r for n in state.verified_nodes.values() if n.report for r in n.report.resources}
+    index = tag.private_ip_index
+    for other in plan.addresses.values():
+        is_in_use = other.allocation_id in tagged_ids or other.resource in reported
+        if (
+            index is not None
+            and other.private_ip_index == index
+            and is_in_use
+            and other is not same_name
+        ):
+            reason = f"{describe_address(other)} uses private IP index {index}"
+            plan.tag_errors += (f"{describe_address(tag)} was not added, because {reason}",)
+            return
+    # A resource's term must never decrease, even if another IP had this resource name before.
+    term = max((address.term for address in state.addresses.values()), default=0)
+    plan.record(TagChange.ADDED, replace(tag, term=term), "is tagged for this cluster")
 
 
 def _refuse_doubles(cluster_id: str, tagged: tuple[Address, ...]) -> None:

@@ -183,9 +183,7 @@ class TagChange(Enum):
 
     ADDED = "added"
     REMOVED = "left"
-    RENAMED = "renamed"
-    EXCHANGED = "exchanged"
-    REINDEXED = "reindexed"
+    ROUTE_TABLES_CHANGED = "route_tables_changed"
     START_POLICY_CHANGED = "chosen"
     NODE_REMOVED = "node_removed"
 
@@ -204,7 +202,6 @@ class HistoryFacts:
         by: The operator who asked for the step.
         until_ms: When a pause ends.
         tag_change: What a change of EC2 tags did.
-        previous_resource: The resource's name before it was renamed.
         reason: Why the IP was granted or the request ended. This text is only displayed.
     """
 
@@ -217,7 +214,6 @@ class HistoryFacts:
     by: str = ""
     until_ms: int = 0
     tag_change: TagChange | None = None
-    previous_resource: str = ""
     reason: str = ""
 
     def to_json(self) -> dict[str, Any]:
@@ -232,7 +228,6 @@ class HistoryFacts:
             "by": self.by,
             "until_ms": self.until_ms,
             "tag_change": self.tag_change and self.tag_change.value,
-            "previous_resource": self.previous_resource,
             "reason": self.reason,
         }
         return {key: value for key, value in values.items() if value}
@@ -250,7 +245,6 @@ class HistoryFacts:
             by=raw.get("by", ""),
             until_ms=raw.get("until_ms", 0),
             tag_change=_TAG_CHANGES.get(raw.get("tag_change", "")),
-            previous_resource=raw.get("previous_resource", ""),
             reason=raw.get("reason", ""),
         )
 

@@ -195,6 +195,10 @@ class _Finder:
                 yield replace(each, cause=down or each.cause)
         for served in self.addresses[:1]:
             yield from self._of_the_cluster(served.context)
+        # Retired IPs count here, because their resource names still block a new IP.
+        if self.snapshot.addresses and self.seen.tag_errors:
+            fact = "a tag of an address is not in force"
+            yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
 
     def _problem(
         self, kind: str, about: str, fact: str, *why: str, severity: str = INFO, **more: Any
@@ -351,9 +355,6 @@ class _Finder:
             fact = f"do not stop a node now, the third vote is away on {join_names(away)}"
             todo = f"run eip-agent doctor on {away[0]}"
             yield self._problem("quorum-device", "", fact, todo, severity=WARNING)
-        if self.seen.tag_errors:
-            fact = "a tag of an address is not in force"
-            yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
         for instance, node in snapshot.nodes.items():
             if instance not in snapshot.verified_nodes and not liveness.shutdown_state(node):
                 yield self._stranger(case, node)
