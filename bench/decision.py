@@ -33,7 +33,7 @@ class _AtTheDoor:
         nodes = {**self._snapshot.nodes, report.instance_id: heard}
         return Committed(replace(self._snapshot, nodes=nodes))
 
-    def commit(self, *_: object) -> Conflict:
+    def write(self, *_: object) -> Conflict:
         self.commits += 1
         return Conflict()
 

@@ -13,6 +13,7 @@ from eip_contract.report import RequestProgress
 from support.cluster_driver import Cluster
 from support.invocations import rules
 from support.local_arbiter import Local
+from support.writes import write_address, write_pause
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -154,8 +155,8 @@ def test_a_two_node_item_is_one_write_unit_in_a_split_brain_and_hardly_more_at_i
     everything = replace(
         snapshot.addresses["eip"], request=standing, takeovers=taken, consecutive_failovers=100
     )
-    local.arbiter.store.commit(snapshot, everything, ())
-    local.arbiter.store.pause(cluster.snapshot, until_ms)
+    write_address(local.arbiter.store, snapshot, everything)
+    write_pause(local.arbiter.store, cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.request, address.split_brain_claimant)

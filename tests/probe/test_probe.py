@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.intrinsics import TemplateError
@@ -88,7 +88,7 @@ def test_what_it_saw_is_left_for_the_arbiter(
         AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in keys],
         KeySchema=[{"AttributeName": name, "KeyType": kind} for name, kind in keys.items()],
     )
-    memory = DynamoDbMemory(dynamodb, TABLE)
+    memory = DynamoDbFleetStore(dynamodb, TABLE)
     assert memory.read_probe_results() == {}
     assert probe(answering, table=TABLE).error is None
     first = memory.read_probe_results()["127.0.0.1"]

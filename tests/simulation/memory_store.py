@@ -16,7 +16,6 @@ from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
 
 from simulation.product import (
-    NOTHING_SAID,
     Address,
     ClusterState,
     Committed,
@@ -24,20 +23,14 @@ from simulation.product import (
     HistoryEntry,
     InstanceStateEvent,
     LastReport,
-    Membership,
     Node,
-    PauseSaid,
     Phase,
     ReportVersion,
     StaleReport,
     Tombstone,
     Unregistered,
-    VoteDecision,
-    build_tombstones,
     encode_state_for_nodes,
-    get_report_versions,
     list_superseded_states,
-    release_addresses,
 )
 
 
@@ -141,68 +134,25 @@ class MemoryStore:
         )
         return former
 
-    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
-        """Writes who belongs to the cluster, if the version still holds."""
-        now = self._clusters.get(snapshot.cluster_id)
-        if now is None or now.version != snapshot.version:
-            return self._lost(snapshot, holds=bool(now and now.membership == membership), line=None)
-        return self._put(replace(now, membership=membership), None)
-
-    def readdress(
-        self, snapshot: ClusterState, addresses: Mapping[str, Address]
-    ) -> Committed | Conflict:
-        """Writes all addresses anew, if the version still holds."""
-        now = self._clusters.get(snapshot.cluster_id)
-        if now is None or now.version != snapshot.version:
-            return Conflict()
-        after = replace(now, version=now.version + 1, addresses=dict(addresses))
-        self._clusters[snapshot.cluster_id] = after
-        return Committed(after)
-
-    def forget(
+    def write(
         self,
-        snapshot: ClusterState,
-        instance_ids: Collection[str],
-        line: HistoryEntry | None = None,
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Drops nodes, if the version and their reports are still those of the snapshot."""
-        now = self._clusters.get(snapshot.cluster_id)
-        seen = get_report_versions(snapshot, instance_ids)
-        if now is None or now.version != snapshot.version or not self.still_newest(now, seen):
-            gone = now is not None and not set(instance_ids) & now.nodes.keys()
-            return self._lost(snapshot, holds=gone, line=line)
-        left = {i: node for i, node in now.nodes.items() if i not in instance_ids}
-        with_nobody = {a.resource: a for a in release_addresses(now, instance_ids)}
-        addresses = {**now.addresses, **with_nobody}
-        former = build_tombstones(now, instance_ids)
-        return self._put(replace(now, nodes=left, addresses=addresses, tombstones=former), line)
-
-    def commit(
-        self,
-        snapshot: ClusterState,
-        address: Address,
-        rested_on: tuple[ReportVersion, ...],
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
-    ) -> Committed | Conflict:
-        """Writes an address if the version and the reports are still those of the snapshot."""
-        now = self._clusters.get(snapshot.cluster_id)
-        if now is None or not self.may_commit(now, snapshot, rested_on):
-            written = now is not None and now.addresses.get(address.resource) == address
-            return self._lost(snapshot, holds=written, line=line)
-        return self._put_address(now, address, line, told)
-
-    def _lost(
-        self, seen: ClusterState, *, holds: bool, line: HistoryEntry | None
-    ) -> Committed | Conflict:
-        """What a change on a version comes to if its condition does not hold."""
-        now = self._clusters.get(seen.cluster_id)
-        if now is None or not self.is_retried:
+        """Apply the difference between two states if the version and the read set are current."""
+        now = self._clusters.get(before.cluster_id)
+        if now is None:
             return Conflict()
-        its_own = line in now.outbox if line else now.version == seen.version + 1
-        if holds and its_own:
+        if self.may_commit(now, before, tuple(read_set)):
+            flushed = [each.version for each in before.outbox if each not in after.outbox]
+            return self._put(_apply_difference(now, before, after), entry, flushed)
+        if not self.is_retried:
+            return Conflict()
+        if _is_own_write(now, before, after, entry):
             return Committed(now)
-        return Conflict(may_have_committed=now.version > seen.version + 1)
+        return Conflict(may_have_committed=now.version > before.version + 1)
 
     @staticmethod
     def may_commit(
@@ -254,32 +204,6 @@ class MemoryStore:
             and known.deadline_ms == granted.deadline_ms
         )
 
-    def pause(
-        self,
-        snapshot: ClusterState,
-        until_ms: int,
-        line: HistoryEntry | None = None,
-        said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | Conflict:
-        """Writes until when the cluster is paused, if the version still holds."""
-        now = self._clusters.get(snapshot.cluster_id)
-        if now is None or now.version != snapshot.version:
-            paused = now is not None and now.paused_until_ms == until_ms
-            return self._lost(snapshot, holds=paused, line=line)
-        new = replace(now, paused_until_ms=until_ms, paused_by=said.by)
-        return self._put(replace(new, replaced_pause=said.replaced), line)
-
-    def vote(
-        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
-    ) -> Committed | Conflict:
-        """Writes who has the third vote, if the version and the reports still hold."""
-        now = self._clusters.get(snapshot.cluster_id)
-        if now is None or not self.may_commit(now, snapshot, count.read_set):
-            return self._lost(
-                snapshot, holds=now is not None and now.votes == count.votes, line=line
-            )
-        return self._put(replace(now, votes=count.votes), line)
-
     def append_history(self, entry: HistoryEntry) -> None:
         """Adds a line; a repeated step keeps its first one."""
         step = (entry.at_ms, entry.version, entry.resource, entry.term, entry.kind)
@@ -322,6 +246,48 @@ class MemoryStore:
         )
         self._clusters[changed.cluster_id] = after
         return Committed(after)
+
+
+_VERSIONED_FIELDS = (
+    "table_id",
+    "paused_until_ms",
+    "paused_by",
+    "replaced_pause",
+    "membership",
+    "votes",
+    "tombstones",
+)
+
+
+def _list_differences(one: ClusterState, other: ClusterState) -> set[tuple[str, str]]:
+    """Return the fields and addresses that differ, and the nodes that `other` lacks."""
+    resources = one.addresses.keys() | other.addresses.keys()
+    return {
+        *(("field", f) for f in _VERSIONED_FIELDS if getattr(one, f) != getattr(other, f)),
+        *(("address", r) for r in resources if one.addresses.get(r) != other.addresses.get(r)),
+        *(("node", i) for i in one.nodes if i not in other.nodes),
+    }
+
+
+def _apply_difference(now: ClusterState, before: ClusterState, after: ClusterState) -> ClusterState:
+    """Return the current state with only the changes from `before` to `after`."""
+    changed = _list_differences(before, after)
+    fields = {name: getattr(after, name) for kind, name in changed if kind == "field"}
+    nodes = {i: node for i, node in now.nodes.items() if ("node", i) not in changed}
+    addresses = dict(after.addresses)
+    addresses |= {r: a for r, a in now.addresses.items() if ("address", r) not in changed}
+    return replace(now, nodes=nodes, addresses=addresses, **fields)
+
+
+def _is_own_write(
+    now: ClusterState, before: ClusterState, after: ClusterState, entry: HistoryEntry | None
+) -> bool:
+    """Return True if a retried write finds the result of its first attempt still in effect."""
+    if after.table_id != before.table_id:
+        return now.table_id == after.table_id
+    content, differing = _list_differences(before, after), _list_differences(now, after)
+    is_in_effect = differing.isdisjoint(content) if content else not differing
+    return is_in_effect and (entry in now.outbox if entry else now.version == before.version + 1)
 
 
 def to_status(snapshot: ClusterState) -> ClusterStatus:

@@ -16,11 +16,10 @@ from eip_agent.remember.board import Board
 from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision import liveness
+from eip_arbiter.decision import liveness, models
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import DRIFT_RULE, MAX_DRIFT_DOUBLINGS
 
-from simulation import memory_store
 from simulation.mutant import Patch, cached, mutant
 
 
@@ -74,7 +73,7 @@ def claimant_says_since_when_it_waits() -> list[Patch]:
 @mutant
 def forgotten_node_leaves_no_trace() -> list[Patch]:
     """What a node said before it was forgotten counts as new once it is registered again."""
-    return [(memory_store, "build_tombstones", lambda snapshot, instance_ids: {})]
+    return [(models, "build_tombstones", lambda snapshot, instance_ids: {})]
 
 
 @mutant

@@ -6,7 +6,7 @@ crash or to stall before or after its n-th call, strikes here.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -16,7 +16,6 @@ from greenlet import getcurrent
 from simulation.invocation import Invocation, Killed, ServiceError
 from simulation.product import (
     ALREADY_ASSOCIATED,
-    NOTHING_SAID,
     Address,
     Association,
     ClusterState,
@@ -25,12 +24,10 @@ from simulation.product import (
     Ec2Error,
     FailureKind,
     HistoryEntry,
-    Membership,
     Node,
-    PauseSaid,
     Phase,
     ReportVersion,
-    VoteDecision,
+    classify_write,
 )
 
 if TYPE_CHECKING:
@@ -151,44 +148,29 @@ class Ports(_Steps):
         """Passed on."""
         return self._dynamodb(lambda: self._region.store.register(cluster_id, node, addresses))
 
-    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
-        """Passed on."""
-        return self._dynamodb(lambda: self._region.store.admit(snapshot, membership))
-
-    def readdress(
-        self, snapshot: ClusterState, addresses: Mapping[str, Address]
-    ) -> Committed | Conflict:
-        """Passed on."""
-        return self._dynamodb(lambda: self._region.store.readdress(snapshot, addresses))
-
-    def forget(
+    def write(
         self,
-        snapshot: ClusterState,
-        instance_ids: Collection[str],
-        line: HistoryEntry | None = None,
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Passed on."""
-        return self._dynamodb(lambda: self._region.store.forget(snapshot, instance_ids, line))
-
-    def commit(
-        self,
-        snapshot: ClusterState,
-        address: Address,
-        rested_on: tuple[ReportVersion, ...],
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
-    ) -> Committed | Conflict:
-        """Passed on."""
+        """Forward the write, and check the invariants if it commits a decision about an address."""
         region = self._region
-        before: list[ClusterState | None] = []
+        if classify_write(before, after, entry) != "decision":
+            return self._dynamodb(lambda: region.store.write(before, after, read_set, entry))
+        # Compare by identity, because a decision may write an address without changing it.
+        written = [a for r, a in after.addresses.items() if a is not before.addresses[r]]
+        (address,) = written or [after.addresses[entry.resource if entry else ""]]
+        stored: list[ClusterState | None] = []
 
         def act() -> Committed | Conflict:
-            before.append(region.store.read(snapshot.cluster_id))
-            return region.store.commit(snapshot, address, rested_on, line, told)
+            stored.append(region.store.read(before.cluster_id))
+            return region.store.write(before, after, read_set, entry)
 
         def done(outcome: Committed | Conflict) -> None:
-            if isinstance(outcome, Committed) and before[-1] is not None:
-                region.watch.committed(before[-1], address, snapshot)
+            if isinstance(outcome, Committed) and stored[-1] is not None:
+                region.watch.committed(stored[-1], address, before)
 
         outcome = self._dynamodb(act, done=done)
         moves = isinstance(outcome, Committed) and address.phase is Phase.MOVING
@@ -207,22 +189,6 @@ class Ports(_Steps):
                 region.watch.settled(snapshot, address)
 
         return self._dynamodb(lambda: region.store.confirm_move(snapshot, address, told), done=done)
-
-    def pause(
-        self,
-        snapshot: ClusterState,
-        until_ms: int,
-        line: HistoryEntry | None = None,
-        said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | Conflict:
-        """Passed on."""
-        return self._dynamodb(lambda: self._region.store.pause(snapshot, until_ms, line, said))
-
-    def vote(
-        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
-    ) -> Committed | Conflict:
-        """Passed on."""
-        return self._dynamodb(lambda: self._region.store.vote(snapshot, count, line))
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Passed on."""

@@ -10,8 +10,10 @@ public interface between the agent and the arbiter.
 
 from __future__ import annotations
 
+import inspect
 from functools import cache
 from pathlib import Path
+from typing import Literal
 
 import yaml
 from eip_agent.agent import Agent
@@ -33,6 +35,7 @@ from eip_agent.settings import Settings
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.queries import Inspection
 from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
@@ -72,10 +75,7 @@ from eip_arbiter.decision.models import (
     ReportVersion,
     Takeover,
     Tombstone,
-    build_tombstones,
-    get_report_versions,
     list_superseded_states,
-    release_addresses,
 )
 from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
@@ -83,13 +83,11 @@ from eip_arbiter.health.models import RUNBOOK_SECTIONS, SEVERITIES, CheckResult,
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
-    NOTHING_SAID,
     Association,
     Committed,
     Conflict,
     Ec2Error,
     FailureKind,
-    PauseSaid,
     StaleReport,
     Store,
     StoreError,
@@ -135,6 +133,25 @@ def describe_notification(notification: Notification) -> dict[str, str | int]:
         fields["problem"] = list(RUNBOOK_SECTIONS).index(detail["kind"])
         fields["severity"] = SEVERITIES.index(detail["severity"])
     return fields
+
+
+def classify_write(
+    before: ClusterState, after: ClusterState, entry: HistoryEntry | None
+) -> Literal["decision", "pause", "tag-sync", "other"]:
+    """Return the purpose of the `Store.write` call in progress.
+
+    The invariants apply only to decisions about an address. A tag sync can make the same change to
+    an address as a decision, so only the caller distinguishes the two.
+    """
+    if entry and entry.rule in ("pause", "resume"):
+        return "pause"
+    if after.addresses is before.addresses or after.nodes is not before.nodes:
+        return "other"
+    frame = inspect.currentframe()
+    while frame and not frame.f_globals["__name__"].startswith("eip_arbiter."):
+        frame = frame.f_back
+    is_tag_sync = frame is not None and frame.f_globals["__name__"] == Discovery.__module__
+    return "tag-sync" if is_tag_sync else "decision"
 
 
 def get_incarnation(agent: Agent) -> int:

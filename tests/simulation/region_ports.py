@@ -16,7 +16,6 @@ from simulation.memory_store import MemoryStore
 from simulation.ports import ElasticIpPort, Ports
 from simulation.product import (
     ELASTIC_IP,
-    NOTHING_SAID,
     Address,
     Association,
     CheckResult,
@@ -30,11 +29,11 @@ from simulation.product import (
     Kinds,
     Node,
     Notification,
-    PauseSaid,
     ProbeResult,
     ReportVersion,
     TaggedAddresses,
     TagScan,
+    classify_write,
     describe_notification,
 )
 
@@ -55,29 +54,31 @@ class NotedStore(MemoryStore):
     told_of_registration: Callable[[str], None] | None = None
     told_of_pause: Callable[[ClusterState, int], None] | None = None
 
-    def commit(
+    def write(
         self,
-        snapshot: ClusterState,
-        address: Address,
-        rested_on: tuple[ReportVersion, ...],
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """As the memory store does."""
-        return self._noted("address", super().commit(snapshot, address, rested_on, line, told))
-
-    def pause(
-        self,
-        snapshot: ClusterState,
-        until_ms: int,
-        line: HistoryEntry | None = None,
-        said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | Conflict:
-        """As the memory store does."""
-        before = self.read(snapshot.cluster_id)
-        outcome = self._noted("pause", super().pause(snapshot, until_ms, line, said))
-        if isinstance(outcome, Committed) and before and self.told_of_pause:
-            self.told_of_pause(before, until_ms)
+        """Write as the memory store does, and note committed decisions and pauses."""
+        purpose, stored = classify_write(before, after, entry), self.read(before.cluster_id)
+        outcome = super().write(before, after, read_set, entry)
+        if purpose == "decision":
+            return self._noted("address", outcome)
+        if purpose == "pause":
+            self._noted("pause", outcome)
+            if isinstance(outcome, Committed) and stored and self.told_of_pause:
+                self.told_of_pause(stored, after.paused_until_ms)
+        if (
+            purpose == "tag-sync"
+            and self.is_retried
+            and stored
+            and stored.version != before.version
+        ):
+            # This is stricter than DynamoDB, where a retried tag sync can recognize its first
+            # attempt. The recorded digests depend on it.
+            return Conflict()
         return outcome
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
@@ -282,10 +283,6 @@ class WatchMemory:
             return tuple(sorted(entries, key=lambda e: (e.at_ms, e.version), reverse=True)[:limit])
 
         return self._dynamodb(query)
-
-    def clear(self, _snapshot: ClusterState) -> bool:
-        """Fail, because no simulated operator removes a cluster."""
-        raise AssertionError("the simulation does not use `leave`")
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         """Nobody silences anything here."""

@@ -11,7 +11,7 @@ import os
 import random
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import pytest
@@ -165,7 +165,7 @@ class World:
                 self.later(partial(self.commit, m, written.state, count))
 
     def commit(self, m: Machine, snapshot: ClusterState, count: quorum_device.VoteDecision) -> None:
-        written = self.store.vote(snapshot, count, None)
+        written = self.store.write(snapshot, replace(snapshot, votes=count.votes), count.read_set)
         if isinstance(written, Committed):
             self.words.update(vote.state for vote in count.votes.values())
             self.tell(m, written.state)

@@ -161,9 +161,6 @@ class Region:
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass
 
-    def clear(self, _snapshot: object) -> bool:
-        return False
-
     def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a sentence", "", "R050"),)[
             :limit

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
-from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
 from support.cluster_driver import Cluster
 
@@ -22,7 +22,7 @@ def fleet(
 ) -> Iterator[None]:
     """Build copies of this cluster for the reconciler; `changes` make some of them unhealthy."""
     client = cluster.aws.client("dynamodb", "lab")
-    memory = DynamoDbMemory(client, cluster.table_name)
+    memory = DynamoDbFleetStore(client, cluster.table_name)
     before, calm = memory.list_cluster_ids(), cluster.item()
     items = []
     for name in names:

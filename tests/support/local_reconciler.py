@@ -8,7 +8,7 @@ from typing import Any
 
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.aws.ec2 import Ec2, Kinds
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import FleetReader
 from eip_arbiter.ports import TagScan
@@ -105,7 +105,7 @@ class Watched:
         return " ".join(each.problem.details for each in episodes if not each.cleared_at_ms)
 
 
-def writable(memory: FleetReader) -> DynamoDbMemory:
+def writable(memory: FleetReader) -> DynamoDbFleetStore:
     """The same memory as the reconciler itself has it."""
-    assert isinstance(memory, DynamoDbMemory)
+    assert isinstance(memory, DynamoDbFleetStore)
     return memory

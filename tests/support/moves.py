@@ -32,8 +32,8 @@ class StallsAfterTheGrant:
     def __init__(self, local: Local, seconds: float) -> None:
         self._local, self._seconds = local, seconds
 
-    def commit(self, *arguments: Any, **named: Any) -> Any:
-        outcome = self._store.commit(*arguments, **named)
+    def write(self, *arguments: Any, **named: Any) -> Any:
+        outcome = self._store.write(*arguments, **named)
         assert isinstance(outcome, Committed)
         # Once: what is written afterwards is not held up.
         self._local.wait(self._seconds)

@@ -18,6 +18,7 @@ from support.cluster_driver import Cluster
 from support.local_arbiter import Local, client
 from support.local_reconciler import Watched
 from support.moves import ASSOCIATE
+from support.writes import write_address
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -88,7 +89,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
         cluster.address, replies={cluster.instance("n1"): Reply(EC2_DENIED, 2**40, 1, local.now_ms)}
     )
     assert denied.is_denied
-    local.arbiter.store.commit(cluster.snapshot, denied, ())
+    write_address(local.arbiter.store, cluster.snapshot, denied)
     fail_dry_runs(aws, INCONCLUSIVE[fault], times=1)
 
     assert watched.look(0.1)["clusters"] == 1

@@ -10,7 +10,7 @@ import pytest
 from eip_arbiter.api.queries import USUAL_CLUSTERS
 from eip_arbiter.app import now_ms
 from eip_arbiter.aws import fleet_store
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.health.problems import HealthChecker
 from support.cluster_driver import Cluster
 from support.fleet import Item, fleet
@@ -77,7 +77,7 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
 def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster) -> None:
     ill = {"b": without_nodes, "c": absurd}
     with fleet(settled, ["a", "b", "c"], ill):
-        memory = DynamoDbMemory(settled.aws.client("dynamodb", "lab"), settled.table_name)
+        memory = DynamoDbFleetStore(settled.aws.client("dynamodb", "lab"), settled.table_name)
         memory.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
         answer = listed(settled)
     said = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in answer["clusters"]}

@@ -24,21 +24,21 @@ class BusyStore:
 
     def __getattr__(self, name: str) -> Any:
         asked = getattr(self._store, name)
-        if name not in ("commit", "pause", "forget"):
+        if name != "write":
             return asked
 
-        def after_another(*arguments: Any) -> Any:
+        def after_another(*arguments: Any, **named: Any) -> Any:
             if self.rivals:
                 self.rivals -= 1
                 self.rival()
-            return asked(*arguments)
+            return asked(*arguments, **named)
 
         return after_another
 
     def _report(self) -> None:
         snapshot = self._store.read(self._cluster)
         assert snapshot is not None
-        self._store.commit(snapshot, snapshot.addresses["eip"], ())
+        self._store.write(snapshot, snapshot)
 
 
 def asked_while_busy(

@@ -15,6 +15,7 @@ from support import builders
 from support.cluster_driver import Cluster
 from support.invocations import metrics
 from support.local_arbiter import Local
+from support.writes import remove_nodes
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
@@ -89,7 +90,7 @@ def test_a_node_that_corrects_its_cluster_is_looked_up_after_the_shortest_pause(
 ) -> None:
     local.settle_on_n1(cluster)
     third = cluster.instance("n2")
-    local.arbiter.store.forget(cluster.snapshot, (third,))
+    remove_nodes(local.arbiter.store, cluster.snapshot, (third,))
     for _ in range(4):
         with pytest.raises(ReportRejected, match="is not tagged"):
             local.hear(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=30)

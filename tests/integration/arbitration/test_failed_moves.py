@@ -198,11 +198,13 @@ class OthersDecide:
     def __init__(self, store: Store) -> None:
         self._store, self.overtaken = store, False
 
-    def commit(self, snapshot: ClusterState, address: Any, *rest: Any, **more: Any) -> Any:
-        if address.phase is Phase.MOVING and "told" in more and not self.overtaken:
+    def write(self, before: ClusterState, after: ClusterState, *rest: Any, **more: Any) -> Any:
+        old, new = before.addresses["eip"], after.addresses["eip"]
+        is_shortened = old.phase is Phase.MOVING and new.deadline_ms < old.deadline_ms
+        if is_shortened and not self.overtaken:
             self.overtaken = True
-            self._store.pause(snapshot, 0)
-        return self._store.commit(snapshot, address, *rest, **more)
+            self._store.write(before, before)
+        return self._store.write(before, after, *rest, **more)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)

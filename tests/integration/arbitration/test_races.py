@@ -76,7 +76,7 @@ def test_arbiters_with_the_same_claim_make_one_grant(
     snapshot = recorded(local, local.n1_dies(cluster))
     since = aws.journal.now()
     works = [lambda arbiter: arbiter.reconcile(snapshot)] * arbiters
-    told = all_at_once(local, "commit", works)
+    told = all_at_once(local, "write", works)
     assert_one_grant(cluster, told, since)
 
 
@@ -97,7 +97,7 @@ def test_different_claimants_get_one_grant_between_them(
         report = cluster.claims(node, for_ms=4_000)
         return lambda arbiter: arbiter.on_report(report, local.now_ms)
 
-    told = all_at_once(local, "commit", [claim(node) for node in nodes])
+    told = all_at_once(local, "write", [claim(node) for node in nodes])
     assert_one_grant(cluster, told, since)
 
 
@@ -110,7 +110,7 @@ def test_an_unfinished_move_is_resumed_by_one_of_them(
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     snapshot = recorded(local, cluster.claims("n2"))
     since = aws.journal.now()
-    told = all_at_once(local, "commit", [lambda arbiter: arbiter.reconcile(snapshot)] * 10)
+    told = all_at_once(local, "write", [lambda arbiter: arbiter.reconcile(snapshot)] * 10)
     assert sorted(mine.of("count") for mine in told) == [*[[]] * 9, ["Moves", "MoveTime"]]
     assert sum(LOST in str(mine) for mine in told) == 9
     calls = [call.operation for call in aws.journal.calls(since=since, service="ec2")]

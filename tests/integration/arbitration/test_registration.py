@@ -11,7 +11,6 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.arbitration.discovery import list_removable_nodes
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.models import (
-    Address,
     ClusterState,
     FailoverRequest,
     InstanceStateEvent,
@@ -183,9 +182,10 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
         def __getattr__(self, name: str) -> Any:
             return getattr(store, name)
 
-        def readdress(self, snapshot: ClusterState, addresses: Mapping[str, Address]) -> Any:
-            assert isinstance(store.pause(snapshot, 0), Committed)
-            return store.readdress(snapshot, addresses)
+        def write(self, before: ClusterState, after: ClusterState, *rest: Any) -> Any:
+            if after.addresses["eip"].ip == new_ip:
+                assert isinstance(store.write(before, before), Committed)
+            return store.write(before, after, *rest)
 
     arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=Overtaken())
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=10)

@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
 from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findings, Problem
 from support.cluster_driver import Cluster
@@ -171,7 +171,7 @@ def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
     n2 = cluster.instance("n2")
     word = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
     known = Problem(cluster.id, n2, "node", WARNING, "", since_ms=local.now_ms - 300_000)
-    memory = DynamoDbMemory(local.dynamodb, cluster.table_name)
+    memory = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
     memory.save_check(cluster.id, CheckResult({"eip": word}, alerts={known.key: AlertState(known)}))
     page = shown(board, cluster)
     assert 'n2 cannot take over.</b><span class="dim"> For 5 min.<' in page

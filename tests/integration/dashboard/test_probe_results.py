@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
@@ -83,7 +83,7 @@ def test_what_the_probe_would_not_write_is_as_if_nobody_had_looked(
 def test_a_port_that_the_probe_no_longer_looks_at_says_nothing(
     local: Local, cluster: Cluster, note: Callable[..., dict[str, Any]]
 ) -> None:
-    memory = DynamoDbMemory(local.dynamodb, cluster.table_name)
+    memory = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
     for port, why, after_s in ((443, REFUSED, 0), (25, None, 0), (8443, None, 600)):
         looked = note({f"{cluster.public_ip}:{port}": why}, local.now_ms + after_s * 1000)
         local.dynamodb.update_item(TableName=cluster.table_name, **looked)

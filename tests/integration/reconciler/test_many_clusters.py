@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 from eip_arbiter.aws import fleet_store
-from eip_arbiter.aws.fleet_store import DynamoDbMemory
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.models import Ec2Findings
@@ -109,7 +109,7 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
     watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = watched.cluster.table_name
-    memory = DynamoDbMemory(watched.local.dynamodb, table)
+    memory = DynamoDbFleetStore(watched.local.dynamodb, table)
     monkeypatch.setattr(fleet_store, "IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
     memory.save_cluster_ids(ids)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbMemory
+from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings, Problem
 from eip_arbiter.ports import Ec2Error
@@ -221,7 +221,7 @@ class TestWhileAwsFails:
     def test_after_an_outage_of_its_own_the_arbiter_says_so_and_blames_no_node(
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(Forgetful, "record_run", DynamoDbMemory.record_run)
+        monkeypatch.setattr(Forgetful, "record_run", DynamoDbFleetStore.record_run)
         watched.watch.fleet_store.record_run(watched.local.now_ms)
         watched.look(240)
         assert watched.heard.said == []
@@ -263,7 +263,7 @@ def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
     seen = CheckResult(
         {"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
     )
-    memory = DynamoDbMemory(watched.local.dynamodb, watched.cluster.table_name)
+    memory = DynamoDbFleetStore(watched.local.dynamodb, watched.cluster.table_name)
     memory.save_check(watched.cluster.id, seen)
     assert memory.read_last_check(watched.cluster.id) == seen
     memory.save_silences(watched.cluster.id, {"a": 5, "b": 6})

@@ -16,6 +16,8 @@ from integration.store.both_stores import (
     NOW,
     Subject,
     granted,
+    line,
+    nothing,
     read,
     report,
     seen,
@@ -26,13 +28,14 @@ from simulation.product import (
     Committed,
     Conflict,
     FailoverRequest,
-    PauseSaid,
+    Membership,
     Phase,
     StaleReport,
     Unregistered,
 )
 from support import builders
 from support.builders import refused
+from support.writes import write_address, write_pause
 
 
 def test_an_unknown_cluster_is_not_there(subject: Subject, cluster_id: str) -> None:
@@ -99,7 +102,7 @@ def test_a_report_changes_no_version_and_a_commit_does(
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).version == known.version
-    outcome = subject.store.commit(known, granted(known), ())
+    outcome = write_address(subject.store, known, granted(known))
     assert isinstance(outcome, Committed)
     assert outcome.state.version == known.version + 1
     assert outcome.state.addresses["eip"] == granted(known)
@@ -107,27 +110,27 @@ def test_a_report_changes_no_version_and_a_commit_does(
 
 
 def test_a_commit_is_lost_to_another_commit(subject: Subject, known: ClusterState) -> None:
-    subject.store.commit(known, granted(known, "vip"), ())
-    assert isinstance(subject.store.commit(known, granted(known), seen(known)), Conflict)
+    write_address(subject.store, known, granted(known, "vip"))
+    assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
 
 
 def test_a_commit_is_lost_to_a_newer_report_it_rested_on(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, 2, seq=2), NOW)
-    assert isinstance(subject.store.commit(known, granted(known), seen(known)), Conflict)
+    assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
     on_the_other = tuple(s for s in seen(known) if s.instance_id == builders.N1)
-    assert isinstance(subject.store.commit(known, granted(known), on_the_other), Committed)
+    assert isinstance(write_address(subject.store, known, granted(known), on_the_other), Committed)
 
 
 def test_a_settlement_keeps_an_order_that_came_meanwhile(
     subject: Subject, known: ClusterState
 ) -> None:
-    moving = subject.store.commit(known, granted(known), ())
+    moving = write_address(subject.store, known, granted(known))
     assert isinstance(moving, Committed)
     order = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
     address = moving.state.addresses["eip"]
-    ordered = subject.store.commit(moving.state, replace(address, request=order), ())
+    ordered = write_address(subject.store, moving.state, replace(address, request=order))
     assert isinstance(ordered, Committed)
     settled = replace(
         address,
@@ -145,11 +148,11 @@ def test_a_settlement_keeps_an_order_that_came_meanwhile(
 def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
     subject: Subject, known: ClusterState
 ) -> None:
-    moving = subject.store.commit(known, granted(known), ())
+    moving = write_address(subject.store, known, granted(known))
     assert isinstance(moving, Committed)
     address = moving.state.addresses["eip"]
     later = replace(address, deadline_ms=address.deadline_ms + 1)
-    resumed = subject.store.commit(moving.state, later, ())
+    resumed = write_address(subject.store, moving.state, later)
     assert isinstance(resumed, Committed)
     settled = replace(address, phase=Phase.SETTLED, changed_at_ms=NOW + 3)
     assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
@@ -158,7 +161,7 @@ def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
 
 def test_a_settlement_ends_the_throttling(subject: Subject, known: ClusterState) -> None:
     waits = replace(granted(known), throttled=True)
-    outcome = subject.store.commit(known, waits, ())
+    outcome = write_address(subject.store, known, waits)
     assert isinstance(outcome, Committed)
     assert outcome.state.addresses["eip"].throttled
     settled = replace(waits, phase=Phase.SETTLED, throttled=False)
@@ -170,23 +173,23 @@ def test_a_settlement_ends_the_throttling(subject: Subject, known: ClusterState)
 def test_a_settlement_of_a_former_term_or_move_is_lost(
     subject: Subject, known: ClusterState
 ) -> None:
-    first = subject.store.commit(known, granted(known), ())
+    first = write_address(subject.store, known, granted(known))
     assert isinstance(first, Committed)
     address = first.state.addresses["eip"]
-    second = subject.store.commit(first.state, replace(address, term=2), ())
+    second = write_address(subject.store, first.state, replace(address, term=2))
     assert isinstance(second, Committed)
     settled = replace(address, phase=Phase.SETTLED)
     assert isinstance(subject.store.confirm_move(first.state, settled), Conflict)
     # A move for a changed tag keeps the term, so the time of the change tells the two apart.
     later = replace(address, term=2, changed_at_ms=NOW + 1)
-    subject.store.commit(second.state, later, ())
+    write_address(subject.store, second.state, later)
     assert isinstance(subject.store.confirm_move(second.state, replace(settled, term=2)), Conflict)
 
 
 def test_a_node_that_registers_again_keeps_its_reports_and_the_grant(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    subject.store.commit(known, granted(known), ())
+    write_address(subject.store, known, granted(known))
     before = read(subject, cluster_id)
     node = replace(builders.node(1, None), interface_id="eni-new", priority=5, nofailover=True)
     subject.store.register(cluster_id, node, (unheld(), unheld("third", 2)))
@@ -213,10 +216,10 @@ def test_ec2s_newest_word_stands(subject: Subject, cluster_id: str) -> None:
 def test_a_pause_is_lost_to_a_commit_and_kept_by_what_follows(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    paused = subject.store.pause(known, NOW + 60_000)
+    paused = write_pause(subject.store, known, NOW + 60_000)
     assert isinstance(paused, Committed)
-    assert isinstance(subject.store.pause(known, 0), Conflict)
-    subject.store.commit(paused.state, granted(paused.state), ())
+    assert isinstance(write_pause(subject.store, known, 0), Conflict)
+    write_address(subject.store, paused.state, granted(paused.state))
     subject.store.record_report(report(cluster_id, seq=9), NOW)
     assert read(subject, cluster_id).paused_until_ms == NOW + 60_000
 
@@ -228,11 +231,12 @@ def test_what_is_said_of_a_pause_lasts_as_long_as_it_and_no_longer(
         now = read(subject, cluster_id)
         return now.paused_by, now.replaced_pause
 
-    subject.store.pause(known, NOW + 1, None, PauseSaid("by alice: kernel", "until noon"))
+    subject.store.write(known, known.with_pause(NOW + 1, "by alice: kernel", "until noon"))
     assert said() == ("by alice: kernel", "until noon")
-    subject.store.pause(read(subject, cluster_id), NOW + 2, None, PauseSaid("by bob"))
+    paused = read(subject, cluster_id)
+    subject.store.write(paused, paused.with_pause(NOW + 2, "by bob"))
     assert said() == ("by bob", "")
-    subject.store.pause(read(subject, cluster_id), 0)
+    write_pause(subject.store, read(subject, cluster_id), 0)
     assert said() == ("", "")
 
 
@@ -246,7 +250,7 @@ def test_nodes_read_the_same_of_both(
         ),
         replies=refused(builders.N2, NOW),
     )
-    subject.store.commit(known, address, ())
+    write_address(subject.store, known, address)
     status = subject.status(cluster_id)
     assert status is not None
     found = status.addresses["eip"]
@@ -269,7 +273,9 @@ def test_of_racing_commits_one_wins(
 
     def commit(number: int) -> Callable[[], None]:
         address = granted(known, rule=f"R{number:03d}")
-        return lambda: outcomes.append((address, subject.store.commit(known, address, seen(known))))
+        return lambda: outcomes.append(
+            (address, write_address(subject.store, known, address, seen(known)))
+        )
 
     subject.at_once([commit(number) for number in range(count)])
     won = [address for address, outcome in outcomes if isinstance(outcome, Committed)]
@@ -297,12 +303,12 @@ def test_addresses_are_written_anew_all_at_once_unless_somebody_was_faster(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     renamed = {"other": replace(known.addresses["eip"], resource="other", term=4)}
-    outcome = subject.store.readdress(known, renamed)
+    outcome = subject.store.write(known, replace(known, addresses=renamed))
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     assert outcome.state.addresses == renamed
     assert outcome.state.nodes == known.nodes
-    assert isinstance(subject.store.readdress(known, known.addresses), Conflict)
+    assert isinstance(subject.store.write(known, known), Conflict)
     old = subject.store.confirm_move(known, replace(known.addresses["eip"], phase=Phase.SETTLED))
     assert isinstance(old, Conflict)
 
@@ -315,3 +321,73 @@ def test_a_registration_says_where_the_instance_was_before(
     assert first is None
     assert subject.store.register(cluster_id, node, ()) == cluster_id
     assert subject.store.register(f"{cluster_id}-b", node, (unheld(),)) == cluster_id
+
+
+def test_write_without_a_difference_raises_the_version(
+    subject: Subject, known: ClusterState
+) -> None:
+    assert subject.store.write(known, known) == Committed(replace(known, version=known.version + 1))
+
+
+def test_write_keeps_changes_that_did_not_raise_the_version(
+    subject: Subject, cluster_id: str, known: ClusterState
+) -> None:
+    subject.store.write(known, known, entry=line(known))
+    before = read(subject, cluster_id)
+    subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
+    subject.store.record_instance_state(builders.N1, "stopping", NOW)
+    subject.store.remove_from_outbox(cluster_id, [before.version])
+    meanwhile = read(subject, cluster_id)
+    assert meanwhile.nodes[builders.N1].ec2_event is not None
+
+    outcome = subject.store.write(before, before.with_pause(NOW), entry=line(before))
+
+    expected = replace(meanwhile, version=before.version + 1, outbox=(line(before),))
+    assert outcome == Committed(expected.with_pause(NOW))
+
+
+def test_write_removes_only_the_flushed_outbox_entries(
+    subject: Subject, cluster_id: str, known: ClusterState
+) -> None:
+    subject.store.write(known, known, entry=line(known))
+    first = read(subject, cluster_id)
+    subject.store.write(first, first, entry=line(first))
+    second = read(subject, cluster_id)
+    subject.store.write(second, second.without_entries([first.version]))
+    assert read(subject, cluster_id).outbox == (line(first),)
+
+
+def test_resource_name_with_dots_is_granted_confirmed_and_removed(
+    subject: Subject, cluster_id: str
+) -> None:
+    name = "web.example.com"
+    subject.store.register(cluster_id, builders.node(1, None), (unheld(name), unheld("web", 1)))
+    known = read(subject, cluster_id)
+    moving = write_address(subject.store, known, granted(known, name))
+    assert isinstance(moving, Committed)
+    settled = replace(granted(known, name), phase=Phase.SETTLED, changed_at_ms=NOW + 1)
+    confirmed = subject.retried(lambda: subject.store.confirm_move(moving.state, settled), nothing)
+    assert isinstance(confirmed, Committed)
+    assert confirmed.state.addresses == {name: settled, "web": unheld("web", 1)}
+    others = {"web": unheld("web", 1)}
+    subject.store.write(confirmed.state, replace(confirmed.state, addresses=others))
+    assert read(subject, cluster_id).addresses == others
+
+
+def test_cleared_cluster_keeps_its_version_and_gets_a_new_table_id(
+    subject: Subject, cluster_id: str, known: ClusterState
+) -> None:
+    members = Membership(members=(builders.N1,))
+    subject.store.write(known, replace(known.with_pause(NOW, "by bob"), membership=members))
+    before = read(subject, cluster_id)
+    subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
+    node = builders.node(1, None)
+
+    outcome = subject.retried(
+        lambda: subject.store.write(before, before.cleared("new")),
+        lambda: subject.store.register(cluster_id, node, ()),
+    )
+
+    # The node that registered between the two attempts has none of its earlier records.
+    assert outcome == Committed(ClusterState(cluster_id, before.version + 2, {builders.N1: node}))
+    assert read(subject, cluster_id).table_id == "new"

@@ -31,6 +31,7 @@ from simulation.product import (
 )
 from support import builders
 from support.builders import refused
+from support.writes import remove_nodes, write_pause
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -142,7 +143,7 @@ class Twins:
             resource: replace(address, private_ip_index=number % 2)
             for resource, address in snapshot.addresses.items()
         }
-        return store.readdress(snapshot, turned)
+        return store.write(snapshot, replace(snapshot, addresses=turned))
 
     def commit(self, store: Store, number: int, state: Any) -> Any:
         rng = self._again(state)
@@ -169,9 +170,9 @@ class Twins:
             ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )
         rested_on = rng.choice(((), seen(snapshot)))
-        return store.commit(
-            snapshot, address, rested_on, self._line(snapshot, rng), self._told(rng)
-        )
+        entry = self._line(snapshot, rng)
+        after = snapshot.with_addresses(address).without_entries(self._told(rng))
+        return store.write(snapshot, after, rested_on, entry)
 
     def _line(self, snapshot: ClusterState, rng: random.Random) -> HistoryEntry | None:
         return line(snapshot, at_ms=self.at_ms) if rng.random() < 0.7 else None
@@ -205,13 +206,13 @@ class Twins:
         snapshot = self._old(rng)
         if snapshot is None:
             return None
-        return store.pause(snapshot, self.at_ms * (number % 2), self._line(snapshot, rng))
+        return write_pause(store, snapshot, self.at_ms * (number % 2), self._line(snapshot, rng))
 
     def forget(self, store: Store, number: int, state: Any) -> Any:
         rng = self._again(state)
         snapshot = self._old(rng)
-        return snapshot and store.forget(
-            snapshot, (self._instance(number),), self._line(snapshot, rng)
+        return snapshot and remove_nodes(
+            store, snapshot, (self._instance(number),), self._line(snapshot, rng)
         )
 
     def tell(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002

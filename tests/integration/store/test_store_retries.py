@@ -25,6 +25,7 @@ from simulation.product import (
     StaleReport,
 )
 from support import builders
+from support.writes import remove_nodes, write_address, write_pause
 
 pytestmark = pytest.mark.long
 
@@ -32,10 +33,10 @@ pytestmark = pytest.mark.long
 def test_a_line_waits_from_its_commit_until_it_was_told(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    moving = subject.store.commit(known, granted(known), (), line(known))
+    moving = write_address(subject.store, known, granted(known), (), line(known))
     assert isinstance(moving, Committed)
     assert moving.state.outbox == (line(known),)
-    paused = subject.store.pause(moving.state, NOW + 9, line(moving.state, kind="update"))
+    paused = write_pause(subject.store, moving.state, NOW + 9, line(moving.state, kind="update"))
     assert isinstance(paused, Committed)
     both = (line(known), line(moving.state, kind="update"))
     assert paused.state.outbox == both
@@ -48,7 +49,7 @@ def test_a_line_waits_from_its_commit_until_it_was_told(
     subject.store.remove_from_outbox(cluster_id, [line.version for line in both])
     left = read(subject, cluster_id)
     assert (left.outbox, left.version) == ((), settled.state.version)
-    again = subject.store.commit(left, granted(left), (), line(left))
+    again = write_address(subject.store, left, granted(left), (), line(left))
     assert isinstance(again, Committed)
     assert again.state.outbox == (line(left),)
     subject.store.remove_from_outbox(f"{cluster_id}-unknown", [1])
@@ -57,7 +58,7 @@ def test_a_line_waits_from_its_commit_until_it_was_told(
 def test_a_write_that_lost_leaves_no_line(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    subject.store.pause(known, NOW)
+    write_pause(subject.store, known, NOW)
     for write in writes(subject, known, told=True).values():
         assert write() == Conflict()
     assert read(subject, cluster_id).outbox == ()
@@ -67,10 +68,10 @@ def writes(subject: Subject, known: ClusterState, *, told: bool) -> dict[str, Ca
     """Every change on a version, with a line of history or without."""
     entry = line(known) if told else None
     return {
-        "commit": lambda: subject.store.commit(known, granted(known), seen(known), entry),
-        "pause": lambda: subject.store.pause(known, NOW + 60_000, entry),
-        "resume": lambda: subject.store.pause(known, 0, entry),
-        "forget": lambda: subject.store.forget(known, (builders.N2,), entry),
+        "commit": lambda: write_address(subject.store, known, granted(known), seen(known), entry),
+        "pause": lambda: write_pause(subject.store, known, NOW + 60_000, entry),
+        "resume": lambda: write_pause(subject.store, known, 0, entry),
+        "forget": lambda: remove_nodes(subject.store, known, (builders.N2,), entry),
     }
 
 
@@ -104,9 +105,9 @@ class TestTheClientsOwnRetry:
         def others() -> None:
             now = read(subject, cluster_id)
             address = replace(granted(now), term=7)
-            after = subject.store.commit(now, address, ())
+            after = write_address(subject.store, now, address)
             assert isinstance(after, Committed)
-            subject.store.pause(after.state, NOW + 77)
+            write_pause(subject.store, after.state, NOW + 77)
 
         outcome = subject.retried(writes(subject, known, told=told)[name], others)
         known_by_its_line = told and name == "forget"
@@ -119,11 +120,22 @@ class TestTheClientsOwnRetry:
 def test_what_somebody_else_wrote_is_not_taken_for_a_retrys_own(
     subject: Subject, known: ClusterState
 ) -> None:
-    other = subject.store.pause(known, NOW + 60_000, line(known, rule="pause", text="by bob"))
+    other = write_pause(
+        subject.store, known, NOW + 60_000, line(known, rule="pause", message="by bob")
+    )
     assert isinstance(other, Committed)
-    mine = line(known, rule="pause", text="by alice")
-    outcome = subject.retried(lambda: subject.store.pause(known, NOW + 60_000, mine), nothing)
+    mine = line(known, rule="pause", message="by alice")
+    outcome = subject.retried(
+        lambda: write_pause(subject.store, known, NOW + 60_000, mine), nothing
+    )
     assert outcome == Conflict()
+
+
+def test_retried_write_without_a_difference_conflicts_with_another_write(
+    subject: Subject, known: ClusterState
+) -> None:
+    write_address(subject.store, known, granted(known))
+    assert subject.retried(lambda: subject.store.write(known, known), nothing) == Conflict()
 
 
 @pytest.mark.usefixtures("known")
@@ -141,7 +153,7 @@ def test_a_report_that_the_client_sends_twice_is_recorded(
 def test_a_settlement_that_the_client_sends_twice_is_done(
     subject: Subject, known: ClusterState
 ) -> None:
-    moving = subject.store.commit(known, granted(known), (), line(known))
+    moving = write_address(subject.store, known, granted(known), (), line(known))
     assert isinstance(moving, Committed)
     settled = replace(
         granted(known), phase=Phase.SETTLED, association_id="eipassoc-1", changed_at_ms=NOW + 3

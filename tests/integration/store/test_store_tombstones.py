@@ -23,6 +23,7 @@ from simulation.product import (
     Unregistered,
 )
 from support import builders
+from support.writes import remove_nodes, write_address
 
 
 def test_a_node_that_is_forgotten_leaves_nothing_but_what_others_said(
@@ -31,7 +32,7 @@ def test_a_node_that_is_forgotten_leaves_nothing_but_what_others_said(
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
     subject.store.record_instance_state(builders.N1, "terminated", NOW)
     before = read(subject, cluster_id)
-    outcome = subject.store.forget(before, (builders.N1,))
+    outcome = remove_nodes(subject.store, before, (builders.N1,))
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     assert outcome.state.version == before.version + 1
@@ -39,7 +40,7 @@ def test_a_node_that_is_forgotten_leaves_nothing_but_what_others_said(
     assert outcome.state.addresses == before.addresses
     late = report(cluster_id, seq=3)
     assert isinstance(subject.store.record_report(late, NOW), Unregistered)
-    assert isinstance(subject.store.forget(before, (builders.N2,)), Conflict)
+    assert isinstance(remove_nodes(subject.store, before, (builders.N2,)), Conflict)
 
 
 def test_who_comes_back_after_it_was_forgotten_is_not_heard_with_an_older_word(
@@ -47,17 +48,19 @@ def test_who_comes_back_after_it_was_forgotten_is_not_heard_with_an_older_word(
 ) -> None:
     node = replace(known.nodes[builders.N1], report=None)
     subject.store.record_report(report(cluster_id, seq=5), NOW)
-    assert isinstance(subject.store.forget(read(subject, cluster_id), (builders.N1,)), Committed)
+    assert isinstance(
+        remove_nodes(subject.store, read(subject, cluster_id), (builders.N1,)), Committed
+    )
     subject.store.register(cluster_id, node, ())
     assert read(subject, cluster_id).nodes[builders.N1].report is None
-    meanwhile = subject.store.forget(read(subject, cluster_id), (builders.N2,))
+    meanwhile = remove_nodes(subject.store, read(subject, cluster_id), (builders.N2,))
     assert isinstance(meanwhile, Committed)
     for late in (4, 5):
         outcome = subject.store.record_report(report(cluster_id, seq=late), NOW + 1)
         assert outcome == StaleReport(1, 5)
     newer = subject.store.record_report(report(cluster_id, seq=6), NOW + 1)
     assert isinstance(newer, Committed)
-    again = subject.store.forget(newer.state, (builders.N1,))
+    again = remove_nodes(subject.store, newer.state, (builders.N1,))
     assert isinstance(again, Committed)
     assert again.state.tombstones[builders.N1].seq == 6
     assert again.state == read(subject, cluster_id)
@@ -67,7 +70,7 @@ def test_nobody_is_forgotten_who_has_said_more_meanwhile(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
-    assert isinstance(subject.store.forget(known, (builders.N1,)), Conflict)
+    assert isinstance(remove_nodes(subject.store, known, (builders.N1,)), Conflict)
 
 
 @pytest.mark.usefixtures("known")
@@ -79,7 +82,9 @@ def test_only_the_last_ones_that_were_forgotten_are_remembered(
         subject.store.register(cluster_id, Node(instance, f"eni-{number}", ("10.0.0.9",)), ())
         said = replace(report(cluster_id, seq=number), instance_id=instance)
         subject.store.record_report(said, NOW + number)
-        assert isinstance(subject.store.forget(read(subject, cluster_id), (instance,)), Committed)
+        assert isinstance(
+            remove_nodes(subject.store, read(subject, cluster_id), (instance,)), Committed
+        )
     last = range(10 + MAX_TOMBSTONES, 10 + 2 * MAX_TOMBSTONES)
     assert [f.seq for f in read(subject, cluster_id).tombstones.values()] == list(last)
 
@@ -87,10 +92,10 @@ def test_only_the_last_ones_that_were_forgotten_are_remembered(
 def test_what_a_forgotten_node_held_is_with_nobody(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    committed = subject.store.commit(known, granted(known), ())
+    committed = write_address(subject.store, known, granted(known))
     assert isinstance(committed, Committed)
     held = committed.state.addresses["eip"]
-    outcome = subject.store.forget(committed.state, (builders.N1,))
+    outcome = remove_nodes(subject.store, committed.state, (builders.N1,))
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     after = outcome.state.addresses

@@ -105,9 +105,6 @@ class FakeStack:
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         raise NotImplementedError
 
-    def clear(self, _snapshot: object) -> bool:
-        raise NotImplementedError
-
 
 def progress(state: str) -> RequestProgress:
     return RequestProgress(REQUEST_ID, state, "details from the agent")

@@ -15,15 +15,7 @@ from typing import Any, Protocol
 
 from eip_contract.report import NodeReport
 
-from eip_arbiter.decision.models import (
-    Address,
-    ClusterState,
-    HistoryEntry,
-    Membership,
-    Node,
-    ReportVersion,
-)
-from eip_arbiter.decision.quorum_device import VoteDecision
+from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node, ReportVersion
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,23 +53,13 @@ class StoreError(Exception):
     """The table refused a call or did not answer it; a write may or may not have been done."""
 
 
-@dataclass(frozen=True, slots=True)
-class PauseSaid:
-    """What is kept of a pause beside its end: who and why, and the pause that it replaced."""
-
-    by: str = ""
-    replaced: str = ""
-
-
-NOTHING_SAID = PauseSaid()
-
-
 class Store(Protocol):
-    """The state of clusters. Every write is conditional; every read is of one whole item.
+    """Stores the state of clusters. Every write is conditional, and every read is consistent.
 
-    A `line` is written in the same step as the change that it tells of, and waits in the state
-    until it is in the history: it can be neither lost nor told of what was not done. `told` are the
-    versions of waiting lines that are there by now. Each method raises `StoreUnansweredError`.
+    A history entry is written together with the change that it describes, and stays in the state's
+    outbox until it is in the history. An entry therefore cannot be lost, and cannot describe a
+    change that did not happen. `flushed` names the versions of outbox entries that are in the
+    history by now. Every method raises `StoreError`.
     """
 
     def record_report(
@@ -103,42 +85,29 @@ class Store(Protocol):
             The cluster that the instance was registered for before, the same one included.
         """
 
-    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
-        """Writes who belongs to the cluster, if the version still holds."""
-
-    def vote(
-        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
-    ) -> Committed | Conflict:
-        """Writes who has the third vote, if the version and the reports still hold."""
-
-    def readdress(
-        self, snapshot: ClusterState, addresses: Mapping[str, Address]
-    ) -> Committed | Conflict:
-        """Writes all addresses of a cluster anew, by resource, if the version still holds."""
-
-    def forget(
+    def write(
         self,
-        snapshot: ClusterState,
-        instance_ids: Collection[str],
-        line: HistoryEntry | None = None,
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Drops nodes with all that is known of them, if the version still holds.
+        """Replace `before` with `after` and raise the version, as one compare-and-swap.
 
-        What one of them holds is with nobody then, and settled where EC2 was last known to have it.
+        Only the difference is written, so reports, EC2 events and outbox changes that arrived
+        since `before` was read are kept. A write without a difference still raises the version.
+
+        Args:
+            before: The state as the store returned it. Its version must still be current.
+            after: The new state. Nodes and outbox entries can be removed here, but not added or
+                changed.
+            read_set: The reports that the change depends on. Each must still be its node's newest.
+                Include the reports of removed nodes if their tombstones are written.
+            entry: The history entry to add to the outbox, with the version after this write.
         """
 
-    def commit(
-        self,
-        snapshot: ClusterState,
-        address: Address,
-        rested_on: tuple[ReportVersion, ...],
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
-    ) -> Committed | Conflict:
-        """Writes an address if the version and the reports are still those of the snapshot."""
-
     def confirm_move(
-        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+        self, state: ClusterState, address: Address, flushed: Collection[int] = ()
     ) -> Committed | Conflict:
         """Writes where EC2 has the address, if the move of the snapshot is still under way.
 
@@ -146,19 +115,10 @@ class Store(Protocol):
         over renews.
         """
 
-    def pause(
-        self,
-        snapshot: ClusterState,
-        until_ms: int,
-        line: HistoryEntry | None = None,
-        said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | Conflict:
-        """Writes until when the cluster is paused, 0 to resume, if the version still holds."""
-
     def append_history(self, entry: HistoryEntry) -> None:
         """Adds a line to the history; the first writing of a line stays."""
 
-    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
+    def remove_from_outbox(self, cluster_id: str, flushed: Collection[int]) -> None:
         """Ends the waiting of lines that are in the history."""
 
 

@@ -7,6 +7,7 @@ Where the table does not answer that write, the outcome is `unknown`. `events/in
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -27,8 +28,9 @@ from eip_arbiter.api.requests import (
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision import liveness, membership
-from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts
-from eip_arbiter.ports import PauseSaid, StoreError
+from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts, get_report_versions
+from eip_arbiter.health.problems import FleetReader
+from eip_arbiter.ports import Conflict, StoreError
 from eip_arbiter.text import format_timestamp, join_names
 
 Verb = Callable[[Mapping[str, Any]], dict[str, Any]]
@@ -99,7 +101,9 @@ def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     sentence = f"{who} is forgotten; if its agent still reports, it registers again"
     facts = HistoryFacts(node=node.name, by=fields.by)
     line = history.build_entry(snapshot, None, now, "remove-node", sentence + author, facts=facts)
-    after = require_committed(arbiter.store.forget(snapshot, (node.instance_id,), line))
+    removed = snapshot.without_nodes([node.instance_id])
+    read_set = get_report_versions(snapshot, [node.instance_id])
+    after = require_committed(arbiter.store.write(snapshot, removed, read_set, line))
     after = arbiter.flush_outbox(after)
     arbiter.discovery.save_membership(
         after, membership.remove_terminated(after, (node.instance_id,))
@@ -146,8 +150,8 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     line = history.build_entry(
         snapshot, None, now, "pause", sentence + _in_brackets(said), facts=facts
     )
-    kept = PauseSaid(said, replaced)
-    after = require_committed(arbiter.store.pause(snapshot, until_ms, line, kept))
+    paused_state = snapshot.with_pause(until_ms, said, replaced)
+    after = require_committed(arbiter.store.write(snapshot, paused_state, entry=line))
     arbiter.flush_outbox(after)
     return {
         "outcome": "paused",
@@ -204,7 +208,9 @@ def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
     for _ in range(TRIES):
         line = history.build_entry(snapshot, None, now, "resume", sentence + author, facts=facts)
         try:
-            after = require_committed(arbiter.store.pause(snapshot, 0, line))
+            after = require_committed(
+                arbiter.store.write(snapshot, snapshot.with_pause(0), (), line)
+            )
         except ConflictError:
             snapshot = load_cluster(arbiter.store, fields)
             if snapshot.paused_until_ms in (meant, 0):
@@ -225,14 +231,14 @@ def _in_brackets(said: str) -> str:
 _ON_NODES = "sudo eip-agent setup --leave"
 
 
-class Clearing(Protocol):
-    """Where a cluster is forgotten."""
+class SilenceStore(FleetReader, Protocol):
+    """Stores the silences that operators set for problems."""
 
-    def clear(self, snapshot: ClusterState) -> bool:
-        """Makes its state blank and ends its silences; false if the version no longer holds."""
+    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """Store when each silence ends, by problem key. A time of 0 ends the silence."""
 
 
-def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict[str, Any]:
+def leave(arbiter: Arbiter, table: SilenceStore, payload: Mapping[str, Any]) -> dict[str, Any]:
     """The history stays, and the next per-minute check closes the alerts."""
     fields, now = Payload("leave", payload), arbiter.clock()
     cluster, gone = fields.name("cluster", "the cluster"), fields.names("gone")
@@ -245,7 +251,9 @@ def leave(arbiter: Arbiter, table: Clearing, payload: Mapping[str, Any]) -> dict
     if is_dry:
         return {"outcome": "ok", "known": True, "message": f"{cluster} can leave"}
     snapshot = arbiter.flush_outbox(snapshot)
-    if not table.clear(snapshot):
+    if silences := table.read_last_check(cluster).silences:
+        table.save_silences(cluster, dict.fromkeys(silences, 0))
+    if isinstance(arbiter.store.write(snapshot, snapshot.cleared(secrets.token_hex(4))), Conflict):
         raise ConflictError("the state changed meanwhile and nothing was done; ask again")
     sentence = f"{cluster} has left the arbiter"
     facts = HistoryFacts(by=fields.by)

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Protocol
+from typing import Any
 
 from eip_contract.report import ReportRejected, ResourceState
 
-from eip_arbiter.api.commands import Clearing, ends_at_ms, leave
+from eip_arbiter.api.commands import SilenceStore, ends_at_ms, leave
 from eip_arbiter.api.requests import Payload, RefusedError, find_node, load_cluster
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
@@ -39,7 +39,6 @@ from eip_arbiter.health.problems import (
     AddressHealth,
     ClusterHealth,
     FleetHealth,
-    FleetReader,
     HealthChecker,
 )
 from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
@@ -52,19 +51,12 @@ LONGEST_SILENCE_DAYS = 90
 USUAL_LINES, MOST_LINES = 20, 100
 
 
-class Silences(FleetReader, Clearing, Protocol):
-    """Where operators note which problems nobody is to be told of."""
-
-    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """Notes until when, by the problems' keys; 0 ends a silence."""
-
-
 @dataclass(frozen=True)
 class Inspection:
     """What the verbs read from; `options` are as in `Judge`."""
 
     arbiter: Arbiter
-    reader: Silences
+    reader: SilenceStore
     ec2: Ec2Reader
     cli_options: str = ""
 

@@ -149,7 +149,7 @@ class Arbiter:
         """Set or end the failover request of an address's group, with its history entry."""
         snapshot, address = case.state, with_request(case.request_address, order)
         line = history.build_entry(snapshot, address, case.now_ms, action, text, facts=facts)
-        return self.store.commit(snapshot, address, (), line)
+        return self.store.write(snapshot, snapshot.with_addresses(address), entry=line)
 
     def _refuse_ahead(self, report: NodeReport) -> None:
         """A counter far ahead would mute its node for ever: the next agent's is below it.
@@ -264,7 +264,8 @@ class Arbiter:
             return snapshot
         said = count.message
         line = history.build_entry(snapshot, None, now, "vote", said) if said is not None else None
-        outcome = self.store.vote(snapshot, count, line)
+        after = replace(snapshot, votes=count.votes)
+        outcome = self.store.write(snapshot, after, count.read_set, line)
         if not isinstance(outcome, Committed):
             return snapshot
         if said is not None:
@@ -283,7 +284,7 @@ class Arbiter:
             line = history.build_entry(
                 snapshot, after, now, change.rule, change.message, facts=change.facts, kind=kind
             )
-        outcome = self.store.commit(snapshot, after, change.read_set, line)
+        outcome = self.store.write(snapshot, snapshot.with_addresses(after), change.read_set, line)
         facts = history.build_log_fields(snapshot, after)
         if not isinstance(outcome, Committed):
             self.telemetry.kept(
@@ -415,7 +416,7 @@ class Arbiter:
             )
             if waits == found:
                 return None
-            outcome = self.store.commit(now, waits, (), told=told)
+            outcome = self.store.write(now, now.with_addresses(waits).without_entries(told))
             if isinstance(outcome, Committed):
                 return outcome.state
             now = self.store.read(snapshot.cluster_id)
@@ -493,7 +494,7 @@ class Arbiter:
             moving = replace(moving, target_stopped=False)  # It described the previous move.
         facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
         line = history.build_entry(snapshot, moving, at_ms, "R031", why, facts=facts)
-        outcome = self.store.commit(snapshot, moving, (), line)
+        outcome = self.store.write(snapshot, snapshot.with_addresses(moving), entry=line)
         if not isinstance(outcome, Committed):
             return None
         self.telemetry.decided("R031", why, **history.build_log_fields(snapshot, moving))

@@ -25,6 +25,7 @@ from eip_arbiter.decision.models import (
     Node,
     Phase,
     TagChange,
+    get_report_versions,
 )
 from eip_arbiter.ports import Committed, Ec2Error, Inventory, Store, Telemetry
 
@@ -100,7 +101,7 @@ class Discovery:
         """Writes who belongs to the cluster, where that has changed."""
         if membership == snapshot.membership:
             return snapshot
-        outcome = self.store.admit(snapshot, membership)
+        outcome = self.store.write(snapshot, replace(snapshot, membership=membership))
         if not isinstance(outcome, Committed):
             return snapshot
         sentence = f"the members are {', '.join(membership.members) or 'all terminated'}"
@@ -166,7 +167,7 @@ class Discovery:
         plan = plan_sync(snapshot, tagged, elsewhere)
         if plan.addresses == snapshot.addresses:
             return snapshot, plan.tag_errors
-        outcome = self.store.readdress(snapshot, plan.addresses)
+        outcome = self.store.write(snapshot, replace(snapshot, addresses=plan.addresses))
         if not isinstance(outcome, Committed):
             return snapshot, plan.tag_errors
         for change, address, sentence in plan.changes:
@@ -263,7 +264,8 @@ class Discovery:
             if a.holder in told
         ]
         # The first one is part of the change, so that a crash leaves none of it untold.
-        outcome = self.store.forget(snapshot, tuple(gone), lines[0] if lines else None)
+        after, read_set = snapshot.without_nodes(gone), get_report_versions(snapshot, gone)
+        outcome = self.store.write(snapshot, after, read_set, lines[0] if lines else None)
         if not isinstance(outcome, Committed):
             return snapshot
         for instance_id, sentence in told.items():
@@ -285,7 +287,10 @@ class Discovery:
     def _forget_terminated(self, snapshot: ClusterState) -> None:
         """A cluster whose instances are replaced again and again must not grow for ever."""
         gone = list_removable_nodes(snapshot)
-        if gone and isinstance(self.store.forget(snapshot, gone), Committed):
+        if not gone:
+            return
+        after, read_set = snapshot.without_nodes(gone), get_report_versions(snapshot, gone)
+        if isinstance(self.store.write(snapshot, after, read_set), Committed):
             self.telemetry.decided(
                 "removed",
                 f"{', '.join(gone)} is terminated, says EC2",

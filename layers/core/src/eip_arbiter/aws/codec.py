@@ -6,7 +6,7 @@ two-node item has to stay below 1 KB, one write unit; defaults are left out.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import MISSING, fields, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -84,6 +84,8 @@ def read_positional(record_type: type[T], values: Sequence[Any]) -> T:
 
 
 CHALLENGES, INSTANCE_EVENTS, MEMBERSHIP_KEY = "al", "e", "w"
+NODE_MAPS = (key.NODES, key.REPORTS, CHALLENGES, INSTANCE_EVENTS)
+"""The maps of the state item whose keys are instance IDs of registered nodes."""
 PAUSED_BY, PAUSE_REPLACED = "pb", "pr"
 OUTBOX = "x"
 """Lines by their version, as text; not there before the first one."""
@@ -201,7 +203,7 @@ _CLUSTER = Codec(
     paused_until_ms=key.PAUSED_UNTIL,
     paused_by=PAUSED_BY,
     replaced_pause=PAUSE_REPLACED,
-    membership=Key(MEMBERSHIP_KEY, MEMBERSHIP.read),
+    membership=Key(MEMBERSHIP_KEY, MEMBERSHIP.read, MEMBERSHIP.write),
     votes=VOTES,
 )
 
@@ -222,6 +224,36 @@ def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
         outbox=tuple(sorted(lines, key=lambda line: line.version)),
         tombstones=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
     )
+
+
+Changes = dict[tuple[str, ...], Any]
+"""New values by document path, such as `(key.ADDRESSES, resource)`. None removes the attribute."""
+
+
+def diff_states(before: ClusterState, after: ClusterState) -> Changes:
+    """Return the changes that turn the item of `before` into the item of `after`.
+
+    The version and the outbox are left to the store. Reports, challenges and EC2 events change
+    without a new version, so they are never written here. They are removed with their node, even
+    if they arrived after `before` was read.
+    """
+    old, new = _encode_versioned(before), _encode_versioned(after)
+    changes = {path: new.get(path) for path in old | new if old.get(path) != new.get(path)}
+    removed = [instance_id for instance_id in before.nodes if instance_id not in after.nodes]
+    return changes | {(name, instance_id): None for instance_id in removed for name in NODE_MAPS}
+
+
+def _encode_versioned(state: ClusterState) -> Changes:
+    """Return the attributes that `Store.write` can set, each of which is written as a whole."""
+    attributes = _CLUSTER.write(state) | {key.TOMBSTONES: encode_tombstones(state.tombstones)}
+    del attributes[key.VERSION]
+    top_level: Changes = {(name,): value for name, value in attributes.items()}
+    return top_level | encode_addresses(state.addresses.values())
+
+
+def encode_addresses(addresses: Iterable[Address]) -> Changes:
+    """Return the changes that write these addresses."""
+    return {(key.ADDRESSES, address.resource): ADDRESS.write(address) for address in addresses}
 
 
 def encode_outbox_entry(entry: HistoryEntry) -> dict[str, Any]:

@@ -1,479 +1,288 @@
-"""The state in DynamoDB: one item a cluster, each write one conditional call.
+"""Stores cluster state in DynamoDB: one item for each cluster, one conditional call for each write.
 
-Keys: `cluster#<id>`/`state` is the item, `cluster#<id>`/`history#...` its history and
-`instance#<id>`/`member` points from an instance to its cluster, for EC2's own events.
+The table has these items (partition key / sort key):
+
+- `cluster#<id>` / `state`: the cluster's state.
+- `cluster#<id>` / `history#...`: one history entry.
+- `instance#<id>` / `member`: the instance's cluster, which EC2's events do not name.
+
+Never use transactions on the state item. They would conflict with the frequent reports during a
+failover.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
 from eip_contract import state as key
 from eip_contract.report import NodeReport
 
-from eip_arbiter.aws import codec as shape
+from eip_arbiter.aws import codec
+from eip_arbiter.aws.codec import Changes
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
     HistoryEntry,
     InstanceStateEvent,
     LastReport,
-    Membership,
     Node,
     ReportVersion,
-    build_tombstones,
-    get_report_versions,
     list_superseded_states,
-    release_addresses,
 )
-from eip_arbiter.decision.quorum_device import VoteDecision
-from eip_arbiter.ports import (
-    NOTHING_SAID,
-    Committed,
-    Conflict,
-    PauseSaid,
-    StaleReport,
-    StoreError,
-    Unregistered,
-)
+from eip_arbiter.ports import Committed, Conflict, StaleReport, StoreError, Unregistered
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-# The table's calls, each once with what botocore makes of it: its errors, and its own retries.
-#
-# A conditional write whose reply was lost is sent again by the client itself. Its condition then
-# fails against its own first sending, so each write says what its own work looks like.
+HISTORY_DAYS = 90
+MEMBER_SORT_KEY = "member"
 
 Item = Mapping[str, Any]
-"""A plain item, without DynamoDB's types."""
+"""An item with plain Python values instead of DynamoDB's typed attributes."""
 
 
-@dataclass(frozen=True, slots=True)
-class Written:
-    """The item after a write."""
+class Expression:
+    """A condition or a computed value in DynamoDB's expression syntax.
 
-    item: dict[str, Any]
-
-
-@dataclass(frozen=True, slots=True)
-class Refused:
-    """The item as it is, since the condition did not hold; empty if there is none.
-
-    `retried`: the client had sent the write before, and had no reply to it.
+    The operands fill the template's fields, as in `str.format`. A tuple is a document path, another
+    `Expression` is inserted as it is, and anything else is a value. boto3's `Attr` is not used
+    because it splits paths at dots, and Pacemaker resource names may contain dots.
     """
 
-    item: dict[str, Any]
-    retried: bool
+    def __init__(self, template: str, *operands: Any) -> None:
+        self.template, self.operands = template, operands
 
 
-class StateTable:
-    """The table's calls; each raises `StoreUnansweredError`."""
+class UpdateResult(NamedTuple):
+    """The result of an UpdateItem call.
+
+    Attributes:
+        item: The item after the call, also if the condition failed. Empty if there is no item.
+        is_applied: Whether the update was applied, by this attempt or by an earlier one.
+        was_retried: Whether the condition failed after an earlier attempt got no response.
+    """
+
+    item: Item
+    is_applied: bool
+    was_retried: bool = False
+
+
+_INCREMENT_VERSION: Changes = {(key.VERSION,): Expression("{} + {}", (key.VERSION,), 1)}
+
+
+class Table:
+    """Reads and writes plain items. Every method raises `StoreError` if DynamoDB fails."""
 
     def __init__(self, client: DynamoDBClient, table_name: str) -> None:
-        self._client = client
-        self._table = table_name
+        self._client, self._table = client, table_name
+
+    def _get(self, partition_key: str, sort_key: str) -> Item:
+        """Return an item by a consistent read, or an empty item if it does not exist."""
+        item_key = encode_item({"pk": partition_key, "sk": sort_key})
+        with translate_errors():
+            response = self._client.get_item(
+                TableName=self._table, Key=item_key, ConsistentRead=True
+            )
+        return decode_item(response.get("Item", {}))
 
     def _put(self, item: Item) -> Item:
-        """Writes an item, whatever is there; returns what was there."""
-        with answered():
-            answer = self._client.put_item(
-                TableName=self._table, Item=_attributes(item), ReturnValues="ALL_OLD"
+        """Write an item unconditionally, and return the item that it replaced."""
+        with translate_errors():
+            response = self._client.put_item(
+                TableName=self._table, Item=encode_item(item), ReturnValues="ALL_OLD"
             )
-        return plain(answer.get("Attributes", {}))
+        return decode_item(response.get("Attributes", {}))
 
-    def _put_new(self, item: Item) -> None:
-        """Writes an item unless there is one; the one that is there stays."""
-        with answered(), suppress(self._client.exceptions.ConditionalCheckFailedException):
+    def _put_if_absent(self, item: Item) -> None:
+        """Write an item unless an item with its key exists."""
+        is_absent = "attribute_not_exists(pk)"
+        with translate_errors(), suppress(self._client.exceptions.ConditionalCheckFailedException):
             self._client.put_item(
-                TableName=self._table,
-                Item=_attributes(item),
-                ConditionExpression="attribute_not_exists(pk)",
+                TableName=self._table, Item=encode_item(item), ConditionExpression=is_absent
             )
-
-    def _get(self, partition: str, sort: str) -> dict[str, Any]:
-        """An item; empty if there is none."""
-        with answered():
-            answer = self._client.get_item(
-                TableName=self._table,
-                Key={"pk": {"S": partition}, "sk": {"S": sort}},
-                ConsistentRead=True,
-            )
-        return plain(answer.get("Item", {}))
 
     def _update(
         self,
         cluster_id: str,
-        update: str,
-        condition: str,
-        names: dict[str, str],
-        values: Item,
-        *,
-        is_done: Callable[[Item], bool] = lambda _item: False,
-    ) -> Written | Refused:
-        """One UpdateItem of a cluster's state.
+        changes: Changes,
+        conditions: Sequence[Expression] = (),
+        is_own_write: Callable[[Item], bool] = lambda _item: False,
+        sort_key: str = key.STATE_SORT_KEY,
+    ) -> UpdateResult:
+        """Apply changes to one of a cluster's items with one UpdateItem, if all conditions hold.
 
-        Args:
-            cluster_id: whose.
-            update: the UpdateExpression.
-            condition: the ConditionExpression.
-            names: the ExpressionAttributeNames.
-            values: the plain ExpressionAttributeValues.
-            is_done: whether an item already holds exactly what is to be written. After a retry the
-                first sending did it then.
+        If a response is lost, botocore sends the request again, and the conditions then fail
+        against the first attempt's own result. The update counts as applied in that case if
+        `is_own_write` recognizes the item.
         """
-        try:
-            answer = self._client.update_item(
-                TableName=self._table,
-                Key={
-                    "pk": {"S": key.cluster_partition_key(cluster_id)},
-                    "sk": {"S": key.STATE_SORT_KEY},
-                },
-                UpdateExpression=update,
-                ConditionExpression=condition,
-                ExpressionAttributeNames=names,
-                ExpressionAttributeValues=_attributes(values),
-                ReturnValues="ALL_NEW",
-                ReturnValuesOnConditionCheckFailure="ALL_OLD",
-            )
-        except self._client.exceptions.ConditionalCheckFailedException as error:
-            item = plain(cast("dict[str, Any]", error.response).get("Item", {}))
-            retried = error.response["ResponseMetadata"].get("RetryAttempts", 0) > 0
-            return Written(item) if retried and item and is_done(item) else Refused(item, retried)
-        except (ClientError, BotoCoreError) as error:
-            raise _unanswered(error) from error
-        return Written(plain(answer["Attributes"]))
+        with translate_errors():
+            try:
+                response = self._client.update_item(
+                    TableName=self._table,
+                    Key=encode_item({"pk": key.cluster_partition_key(cluster_id), "sk": sort_key}),
+                    ReturnValues="ALL_NEW",
+                    ReturnValuesOnConditionCheckFailure="ALL_OLD",
+                    **_build_expressions(changes, conditions),
+                )
+            except self._client.exceptions.ConditionalCheckFailedException as error:
+                failure: Any = error.response
+                item = decode_item(failure.get("Item", {}))
+                was_retried = failure["ResponseMetadata"].get("RetryAttempts", 0) > 0
+                is_applied = bool(was_retried and item and is_own_write(item))
+                return UpdateResult(item, is_applied, was_retried)
+        return UpdateResult(decode_item(response.get("Attributes", {})), is_applied=True)
 
 
-@contextmanager
-def answered() -> Iterator[None]:
-    """Within it, whatever the client raises is a `StoreUnansweredError`."""
-    try:
-        yield
-    except (ClientError, BotoCoreError) as error:
-        raise _unanswered(error) from error
+class DynamoDbStore(Table):
+    """Implements `ports.Store`, which documents the contract of each method."""
 
+    def read(self, cluster_id: str) -> ClusterState | None:
+        """Read a cluster's state with one consistent GetItem."""
+        item = self._get(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
+        return codec.decode_state(cluster_id, item) if item else None
 
-def _unanswered(error: Exception) -> StoreError:
-    return StoreError(f"DynamoDB did not answer: {type(error).__name__}: {error}")
+    def write(
+        self,
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
+        """Write the difference between two states with one conditional UpdateItem."""
+        cluster_id, version = before.cluster_id, before.version + 1
+        conditions = [_equals((key.VERSION,), before.version)]
+        for report in read_set:
+            path = (key.REPORTS, report.instance_id)
+            conditions.append(_equals((*path, key.INCARNATION), report.incarnation))
+            conditions.append(_equals((*path, key.SEQ), report.seq))
 
+        content = codec.diff_states(before, after)
+        flushed = [each.version for each in before.outbox if each not in after.outbox]
+        changes = content | _remove_entries(flushed) | {(key.VERSION,): version}
+        # The signature distinguishes this write from another writer's write of the same content.
+        signature: Changes = {(key.VERSION,): version}
+        if entry:
+            if entry.version != version:
+                raise ValueError(f"history entry has version {entry.version}, expected {version}")
+            record = codec.encode_outbox_entry(entry)
+            signature = {(codec.OUTBOX, str(version)): record}
+            # The outbox map may not exist yet. Replacing an empty outbox loses nothing, because a
+            # write that adds an entry also raises the version.
+            changes |= signature if before.outbox else {(codec.OUTBOX,): {str(version): record}}
 
-def _attributes(item: Item) -> dict[str, Any]:
-    return {name: key.to_attribute(value) for name, value in item.items()}
+        def is_own_write(item: Item) -> bool:
+            if after.table_id != before.table_id:  # A new table ID is random, which is proof.
+                return _contains(item, {(key.TABLE_ID,): after.table_id})
+            # The caller acts on a committed write, so its content must still be in effect. A write
+            # without content requires that the whole state is as the caller expects.
+            differing = codec.diff_states(codec.decode_state(cluster_id, item), after)
+            is_in_effect = differing.keys().isdisjoint(content) if content else not differing
+            return is_in_effect and _contains(item, signature)
 
+        item, is_applied, was_retried = self._update(cluster_id, changes, conditions, is_own_write)
+        if is_applied:
+            return Committed(codec.decode_state(cluster_id, item))
+        return Conflict(may_have_committed=was_retried and item.get(key.VERSION, 0) > version)
 
-def plain(item: Item) -> dict[str, Any]:
-    """An item without DynamoDB's types."""
-    return {name: key.from_attribute(value) for name, value in item.items()}
-
-
-# What the writes to the state item have in common: their conditions, version and line.
-
-
-class Change:
-    """What every change on a version writes beside its own content: the next one, and its line."""
-
-    def __init__(self, snapshot: ClusterState, line: HistoryEntry | None) -> None:
-        self.snapshot = snapshot
-        self._version = snapshot.version + 1
-        self.clauses = ["#v = :v"]
-        self.names = {"#v": key.VERSION}
-        self.values: dict[str, Any] = {":v": snapshot.version, ":next": self._version}
-        self.sets = "#v = :next"
-        self._line = shape.encode_outbox_entry(line) if line else None
-        if line is None:
-            return
-        if line.version != self._version:
-            raise ValueError(f"a line of version {line.version} in the change to {self._version}")
-        if snapshot.outbox:
-            self.names["#x"] = str(line.version)
-            self.values[":x"] = self._line
-            self.sets += f", {shape.OUTBOX}.#x = :x"
-        else:
-            # Whatever is there was told: who adds a line adds a version.
-            self.values[":x"] = {str(line.version): self._line}
-            self.sets += f", {shape.OUTBOX} = :x"
-
-    def rest_on(self, seen: Collection[ReportVersion]) -> None:
-        """Makes it conditional on these reports being the newest of their nodes."""
-        for index, report in enumerate(seen):
-            self.names |= {f"#j{index}": report.instance_id, "#inc": key.INCARNATION}
-            self.names["#seq"] = key.SEQ
-            self.values |= {f":inc{index}": report.incarnation, f":seq{index}": report.seq}
-            self.clauses.append(f"{key.REPORTS}.#j{index}.#inc = :inc{index}")
-            self.clauses.append(f"{key.REPORTS}.#j{index}.#seq = :seq{index}")
-
-    def is_in(self, item: Item) -> bool:
-        """Whether this change made the item: by its line, which no other change has."""
-        version, lines = int(item[key.VERSION]), item.get(shape.OUTBOX, {})
-        if self._line is None:
-            return version == self._version
-        return bool(lines.get(str(self._version)) == self._line)
-
-
-def removed(told: Collection[int], names: dict[str, str]) -> str:
-    """The clause that drops waiting lines; adds their names."""
-    if not told:
-        return ""
-    numbered = {f"#w{index}": str(version) for index, version in enumerate(told)}
-    names |= numbered
-    return " REMOVE " + ", ".join(f"{shape.OUTBOX}.{name}" for name in numbered)
-
-
-HISTORY_DAYS = 90
-MEMBER_SORT_KEY = "member"
-
-# One clause a line; each names what it protects from.
-_KNOWN_NODE = f"attribute_exists({key.NODES}.#i)"
-_NEWER_REPORT, _NEWER_THAN_BEFORE = (
-    f"(attribute_not_exists({known}.#i) OR {known}.#i.#inc < :inc"
-    f" OR ({known}.#i.#inc = :inc AND {known}.#i.#seq < :seq))"
-    for known in (key.REPORTS, key.TOMBSTONES)
-)
-
-
-class DynamoDbStore(StateTable):
-    """Implements `ports.Store`."""
+    def confirm_move(
+        self, state: ClusterState, address: Address, flushed: Collection[int] = ()
+    ) -> Committed | Conflict:
+        """Write only the fields that a move changes, so that a new failover request is kept."""
+        path, granted = (key.ADDRESSES, address.resource), state.addresses[address.resource]
+        fields: Changes = {
+            (*path, key.TERM): address.term,
+            (*path, key.PHASE): address.phase.value,
+            (*path, "ch"): address.changed_at_ms,
+            (*path, "as"): address.association_id or "",
+            (*path, "e"): address.interface_id or "",
+            (*path, "dn"): address.false_drift_count,
+        }
+        if granted.throttled:
+            fields[*path, "tu"] = address.throttled
+        is_same_move = [
+            _equals((*path, key.TERM), address.term),
+            _equals((*path, key.PHASE), key.MOVING),
+            _equals((*path, "ch"), granted.changed_at_ms),
+            _equals((*path, "d"), granted.deadline_ms),
+        ]
+        changes = fields | _remove_entries(flushed) | _INCREMENT_VERSION
+        item, is_applied, _ = self._update(
+            state.cluster_id, changes, is_same_move, lambda item: _contains(item, fields)
+        )
+        return Committed(codec.decode_state(state.cluster_id, item)) if is_applied else Conflict()
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
-        """One UpdateItem: the whole cost of a calm heartbeat."""
-        record = shape.encode_report(LastReport.from_report(report, received_at_ms, late_ms))
-        values: dict[str, Any] = {":r": record, ":inc": report.incarnation, ":seq": report.seq}
-        alarm = f" REMOVE {shape.CHALLENGES}.#i"
-        if report.opens_challenge:
-            alarm = f", {shape.CHALLENGES}.#i = if_not_exists({shape.CHALLENGES}.#i, :now)"
-            values[":now"] = received_at_ms
-        item = self._update(
+        """Store a report with one UpdateItem, which is the whole cost of a heartbeat."""
+        instance_id = report.instance_id
+        last_report = LastReport.from_report(report, received_at_ms, late_ms)
+        record: Changes = {(key.REPORTS, instance_id): codec.encode_report(last_report)}
+        challenge = (codec.CHALLENGES, instance_id)
+        since = Expression("if_not_exists({}, {})", challenge, received_at_ms)
+        item, is_applied, _ = self._update(
             report.cluster_id,
-            f"SET {key.REPORTS}.#i = :r{alarm}",
-            f"{_KNOWN_NODE} AND {_NEWER_REPORT} AND {_NEWER_THAN_BEFORE}",
-            {"#i": report.instance_id, "#inc": key.INCARNATION, "#seq": key.SEQ},
-            values,
-            # With the time of receipt: another delivery of the same report is another write.
-            is_done=lambda item: item.get(key.REPORTS, {}).get(report.instance_id) == record,
+            record | {challenge: since if report.opens_challenge else None},
+            [
+                _exists(key.NODES, instance_id),
+                _is_newer(report, than=key.REPORTS),
+                _is_newer(report, than=key.TOMBSTONES),
+            ],
+            # The record includes the time of receipt, so a duplicate is not mistaken for a retry.
+            lambda item: _contains(item, record),
         )
-        if isinstance(item, Written):
-            return Committed(shape.decode_state(report.cluster_id, item.item))
-        known = item.item.get(key.REPORTS, {}).get(report.instance_id)
-        known = known or item.item.get(key.TOMBSTONES, {}).get(report.instance_id)
-        if report.instance_id not in item.item.get(key.NODES, {}) or known is None:
+        if is_applied:
+            return Committed(codec.decode_state(report.cluster_id, item))
+        known = _find(item, key.REPORTS, instance_id) or _find(item, key.TOMBSTONES, instance_id)
+        if known is None or _find(item, key.NODES, instance_id) is None:
             return Unregistered()
         return StaleReport(known[key.INCARNATION], known[key.SEQ])
 
     def record_instance_state(
         self, instance_id: str, state: str, at_ms: int
     ) -> ClusterState | None:
-        """Two reads and a write; EC2's events are rare, and most are about other instances."""
+        """Store an EC2 event with two reads and a write. Events about a cluster's node are rare."""
         pointer = self._get(key.instance_partition_key(instance_id), MEMBER_SORT_KEY)
         before = self.read(pointer["c"]) if pointer else None
         node = before.nodes.get(instance_id) if before else None
         if before is None or node is None:
             return None
-        incarnation = node.report.incarnation if node.report else 0
-        known, evidence = (
-            f"{shape.INSTANCE_EVENTS}.#i",
-            InstanceStateEvent(state, at_ms, incarnation),
-        )
-        overtaken = {f":s{n}": earlier for n, earlier in enumerate(list_superseded_states(state))}
-        written = self._update(
-            before.cluster_id,
-            f"SET {known} = :e",
-            f"{_KNOWN_NODE} AND (attribute_not_exists({known}) OR {known}.t < :t"
-            f" OR ({known}.t = :t AND {known}.s IN ({', '.join(overtaken)})))",
-            {"#i": instance_id},
-            {":e": shape.EC2_EVIDENCE.write(evidence), ":t": at_ms, **overtaken},
-        )
-        # An older event than the one known changes nothing, but its snapshot is as good as any.
-        return shape.decode_state(before.cluster_id, written.item) if written.item else None
-
-    def read(self, cluster_id: str) -> ClusterState | None:
-        """One consistent GetItem."""
-        item = self._get(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
-        return shape.decode_state(cluster_id, item) if item else None
+        event = InstanceStateEvent(state, at_ms, node.report.incarnation if node.report else 0)
+        path, superseded = (codec.INSTANCE_EVENTS, instance_id), list_superseded_states(state)
+        template = "(attribute_not_exists({0}) OR {0}.t < {1} OR ({0}.t = {1} AND {0}.s IN ({2})))"
+        is_newer = Expression(template, path, at_ms, _join(", ", superseded))
+        changes: Changes = {path: codec.EC2_EVIDENCE.write(event)}
+        conditions = [_exists(key.NODES, instance_id), is_newer]
+        # An outdated event changes nothing, but the response still contains the current state.
+        item = self._update(before.cluster_id, changes, conditions).item
+        return codec.decode_state(before.cluster_id, item) if item else None
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
-        """Four writes at the most, each harmless if it is done again after a crash."""
-        pointer = {
-            "pk": key.instance_partition_key(node.instance_id),
-            "sk": MEMBER_SORT_KEY,
-            "c": cluster_id,
-        }
-        before = self._put(pointer)
-        empty = {
-            "pk": key.cluster_partition_key(cluster_id),
-            "sk": key.STATE_SORT_KEY,
-            key.VERSION: 0,
-            key.TABLE_ID: secrets.token_hex(4),
-            **{part: {} for part in (key.NODES, key.REPORTS, key.ADDRESSES)},
-            **{part: {} for part in (shape.CHALLENGES, shape.INSTANCE_EVENTS)},
-        }
-        self._put_new(empty)
-        if not (addresses and self._add(cluster_id, node, addresses)):
-            self._add(cluster_id, node, ())
-        former = before.get("c")
-        return former if isinstance(former, str) else None
+        """Register a node with at most four writes, each of which is safe to repeat."""
+        pointer_key = {"pk": key.instance_partition_key(node.instance_id), "sk": MEMBER_SORT_KEY}
+        previous_cluster = self._put({**pointer_key, "c": cluster_id}).get("c")
+        state_key = {"pk": key.cluster_partition_key(cluster_id), "sk": key.STATE_SORT_KEY}
+        maps: Item = {name: {} for name in (*codec.NODE_MAPS, key.ADDRESSES)}
+        table_id = secrets.token_hex(4)
+        self._put_if_absent({**state_key, **maps, key.VERSION: 0, key.TABLE_ID: table_id})
 
-    def _add(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> bool:
-        """Whether the node is written, with the addresses if any: these need a state without."""
-        names = {"#i": node.instance_id, "#v": key.VERSION}
-        values: dict[str, Any] = {":n": shape.NODE.write(node), ":one": 1}
-        sets, condition = [f"{key.NODES}.#i = :n", "#v = #v + :one"], "attribute_exists(pk)"
-        if addresses:
-            condition += f" AND size({key.ADDRESSES}) = :zero"
-            values[":zero"] = 0
-        for index, address in enumerate(addresses):
-            names[f"#a{index}"] = address.resource
-            values[f":a{index}"] = shape.ADDRESS.write(address)
-            sets.append(f"{key.ADDRESSES}.#a{index} = :a{index}")
-        update = f"SET {', '.join(sets)}"
-        return isinstance(self._update(cluster_id, update, condition, names, values), Written)
-
-    def admit(self, snapshot: ClusterState, membership: Membership) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version."""
-        change, record = Change(snapshot, None), shape.MEMBERSHIP.write(membership)
-        change.values[":who"] = record
-        update = f"SET {shape.MEMBERSHIP_KEY} = :who, {change.sets}"
-        return self._changed(change, update, lambda item: item.get(shape.MEMBERSHIP_KEY) == record)
-
-    def vote(
-        self, snapshot: ClusterState, count: VoteDecision, line: HistoryEntry | None
-    ) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version and on every report that counted."""
-        change, record = Change(snapshot, line), shape.VOTES.write(count.votes)
-        change.values[":votes"] = record
-        change.rest_on(count.read_set)
-        update = f"SET {key.VOTES} = :votes, {change.sets}"
-        return self._changed(change, update, lambda item: item.get(key.VOTES) == record)
-
-    def readdress(
-        self, snapshot: ClusterState, addresses: Mapping[str, Address]
-    ) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version."""
-        change = Change(snapshot, None)
-        entries = {resource: shape.ADDRESS.write(a) for resource, a in addresses.items()}
-        change.values[":all"] = entries
-        return self._changed(
-            change,
-            f"SET {key.ADDRESSES} = :all, {change.sets}",
-            lambda item: item[key.ADDRESSES] == entries,
-        )
-
-    def forget(
-        self,
-        snapshot: ClusterState,
-        instance_ids: Collection[str],
-        line: HistoryEntry | None = None,
-    ) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version and on what each of them said last."""
-        change = Change(snapshot, line)
-        names = {f"#i{index}": instance for index, instance in enumerate(instance_ids)}
-        parts = (key.NODES, key.REPORTS, shape.CHALLENGES, shape.INSTANCE_EVENTS)
-        gone = ", ".join(f"{part}.{name}" for name in names for part in parts)
-        former = shape.encode_tombstones(build_tombstones(snapshot, instance_ids))
-        change.values[":former"] = former
-        change.rest_on(get_report_versions(snapshot, instance_ids))
-        sets = f"{change.sets}, {key.TOMBSTONES} = :former"
-        for index, address in enumerate(release_addresses(snapshot, instance_ids)):
-            names[f"#a{index}"] = address.resource
-            change.values[f":a{index}"] = shape.ADDRESS.write(address)
-            sets += f", {key.ADDRESSES}.#a{index} = :a{index}"
-        change.names |= names
-        return self._changed(
-            change,
-            f"SET {sets} REMOVE {gone}",
-            lambda item: not set(instance_ids) & item[key.NODES].keys(),
-        )
-
-    def commit(
-        self,
-        snapshot: ClusterState,
-        address: Address,
-        rested_on: tuple[ReportVersion, ...],
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
-    ) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version and on every report that counted."""
-        change, record = Change(snapshot, line), shape.ADDRESS.write(address)
-        change.names["#r"], change.values[":a"] = address.resource, record
-        change.rest_on(rested_on)
-        return self._changed(
-            change,
-            f"SET {key.ADDRESSES}.#r = :a, {change.sets}{removed(told, change.names)}",
-            lambda item: item[key.ADDRESSES].get(address.resource) == record,
-        )
-
-    def confirm_move(
-        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
-    ) -> Committed | Conflict:
-        """One UpdateItem of the fields that a move changes: an order that came meanwhile stays."""
-        path, granted = f"{key.ADDRESSES}.#r", snapshot.addresses[address.resource]
-        written = {
-            key.TERM: address.term,
-            key.PHASE: address.phase.value,
-            "ch": address.changed_at_ms,
-            "as": address.association_id or "",
-            "e": address.interface_id or "",
-            "dn": address.false_drift_count,
-        }
-        if granted.throttled:
-            written["tu"] = address.throttled
-        # "as" is a reserved word of expressions, so the fields go by names.
-        names = {"#v": key.VERSION, "#r": address.resource} | {f"#{k}": k for k in written}
-        values = {f":{k}": value for k, value in written.items()}
-        values |= {":one": 1, ":term": address.term, ":moving": key.MOVING}
-        values |= {":granted": granted.changed_at_ms, ":deadline": granted.deadline_ms}
-        sets = ", ".join(f"{path}.#{k} = :{k}" for k in written)
-        outcome = self._update(
-            snapshot.cluster_id,
-            f"SET {sets}, #v = #v + :one{removed(told, names)}",
-            f"{path}.#t = :term AND {path}.#p = :moving AND {path}.ch = :granted"
-            f" AND {path}.d = :deadline",
-            names,
-            values,
-            is_done=lambda item: (
-                written.items() <= item[key.ADDRESSES].get(address.resource, {}).items()
-            ),
-        )
-        if isinstance(outcome, Refused):
-            return Conflict()
-        return Committed(shape.decode_state(snapshot.cluster_id, outcome.item))
-
-    def pause(
-        self,
-        snapshot: ClusterState,
-        until_ms: int,
-        line: HistoryEntry | None = None,
-        said: PauseSaid = NOTHING_SAID,
-    ) -> Committed | Conflict:
-        """One UpdateItem, conditional on the version."""
-        change = Change(snapshot, line)
-        change.values[":until"] = until_ms
-        sets, empty = f"SET {key.PAUSED_UNTIL} = :until, {change.sets}", list[str]()
-        for name, text in ((shape.PAUSED_BY, said.by), (shape.PAUSE_REPLACED, said.replaced)):
-            if text:
-                change.values[f":{name}"] = text
-                sets += f", {name} = :{name}"
-            else:
-                empty.append(name)
-        return self._changed(
-            change,
-            sets + (f" REMOVE {', '.join(empty)}" if empty else ""),
-            lambda item: item.get(key.PAUSED_UNTIL, 0) == until_ms,
-        )
+        add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.write(node)}
+        add_all = add_node | codec.encode_addresses(addresses)
+        has_no_addresses = [_exists("pk"), Expression("size({}) = {}", (key.ADDRESSES,), 0)]
+        if not (addresses and self._update(cluster_id, add_all, has_no_addresses).is_applied):
+            self._update(cluster_id, add_node, [_exists("pk")])
+        return previous_cluster if isinstance(previous_cluster, str) else None
 
     def append_history(self, entry: HistoryEntry) -> None:
-        """One PutItem; the key says which step it was, so a repeated step keeps its first line."""
-        which = f"{entry.at_ms:013d}#{entry.version:010d}"
+        """Write a history entry. Its key identifies the step, so a repeated write is ignored."""
+        position = f"{entry.at_ms:013d}#{entry.version:010d}"
         item = {
             "pk": key.cluster_partition_key(entry.cluster_id),
-            "sk": f"history#{which}#{entry.resource}#{entry.term}#{entry.kind}",
+            "sk": f"history#{position}#{entry.resource}#{entry.term}#{entry.kind}",
             "kind": entry.kind,
             "rule": entry.rule,
             "facts": entry.facts.to_json(),
@@ -481,28 +290,92 @@ class DynamoDbStore(StateTable):
             "evidence": entry.evidence,
             "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,
         }
-        self._put_new(item)
+        self._put_if_absent(item)
 
-    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
-        """One UpdateItem; it changes no version, as it changes nothing that is decided on."""
-        names = {"#x": shape.OUTBOX}
-        update = removed(told, names).lstrip()
-        self._update(cluster_id, update, "attribute_type(#x, :map)", names, {":map": "M"})
+    def remove_from_outbox(self, cluster_id: str, flushed: Collection[int]) -> None:
+        """Remove outbox entries. The version stays, because no decision depends on the outbox."""
+        has_outbox = Expression("attribute_type({}, {})", (codec.OUTBOX,), "M")
+        self._update(cluster_id, _remove_entries(flushed), [has_outbox])
 
-    def _changed(
-        self, change: Change, update: str, holds: Callable[[Item], bool]
-    ) -> Committed | Conflict:
-        """A write on condition of the version; `holds`: whether an item has its content."""
-        cluster_id, next_version = change.snapshot.cluster_id, change.snapshot.version + 1
-        outcome = self._update(
-            cluster_id,
-            update,
-            " AND ".join(change.clauses),
-            change.names,
-            change.values,
-            is_done=lambda item: holds(item) and change.is_in(item),
-        )
-        if isinstance(outcome, Written):
-            return Committed(shape.decode_state(cluster_id, outcome.item))
-        newest = outcome.item.get(key.VERSION, 0)
-        return Conflict(may_have_committed=outcome.retried and newest > next_version)
+
+def _remove_entries(versions: Collection[int]) -> Changes:
+    return {(codec.OUTBOX, str(version)): None for version in versions}
+
+
+def _is_newer(report: NodeReport, than: str) -> Expression:
+    """Return the condition that a report is newer than its node's record in the map `than`."""
+    path = (than, report.instance_id)
+    template = "(attribute_not_exists({0}) OR {1} < {2} OR ({1} = {2} AND {3} < {4}))"
+    incarnation, seq = (*path, key.INCARNATION), (*path, key.SEQ)
+    return Expression(template, path, incarnation, report.incarnation, seq, report.seq)
+
+
+def _equals(path: tuple[str, ...], value: Any) -> Expression:
+    return Expression("{} = {}", path, value)
+
+
+def _exists(*path: str) -> Expression:
+    return Expression("attribute_exists({})", path)
+
+
+def _join(separator: str, operands: Sequence[Any]) -> Expression:
+    return Expression(separator.join("{}" for _ in operands), *operands)
+
+
+def _build_expressions(changes: Changes, conditions: Sequence[Expression]) -> dict[str, Any]:
+    """Return the expression parameters of an UpdateItem call."""
+    names: dict[str, str] = {}
+    values: dict[str, Any] = {}
+
+    def render(operand: Any) -> str:
+        if isinstance(operand, Expression):
+            return operand.template.format(*map(render, operand.operands))
+        if isinstance(operand, tuple):
+            return ".".join(names.setdefault(name, f"#n{len(names)}") for name in operand)
+        placeholder = f":v{len(values)}"
+        values[placeholder] = operand
+        return placeholder
+
+    actions = {
+        "SET": [render(_equals(path, new)) for path, new in changes.items() if new is not None],
+        "REMOVE": [render(path) for path, new in changes.items() if new is None],
+    }
+    clauses = [f"{action} {', '.join(parts)}" for action, parts in actions.items() if parts]
+    parameters = {
+        "UpdateExpression": " ".join(clauses),
+        "ConditionExpression": render(_join(" AND ", conditions)),
+        "ExpressionAttributeNames": {placeholder: name for name, placeholder in names.items()},
+        "ExpressionAttributeValues": encode_item(values),
+    }
+    # DynamoDB rejects empty parameters.
+    return {name: value for name, value in parameters.items() if value}
+
+
+def _find(item: Any, *path: str) -> Any:
+    """Return the value at a document path, or None if there is none."""
+    for name in path:
+        item = (item or {}).get(name)
+    return item
+
+
+def _contains(item: Item, changes: Changes) -> bool:
+    return all(_find(item, *path) == value for path, value in changes.items())
+
+
+@contextmanager
+def translate_errors() -> Iterator[None]:
+    """Raise `StoreError` for every error of the DynamoDB client."""
+    try:
+        yield
+    except (ClientError, BotoCoreError) as error:
+        raise StoreError(f"DynamoDB did not answer: {type(error).__name__}: {error}") from error
+
+
+def encode_item(item: Item) -> dict[str, Any]:
+    """Convert plain values to DynamoDB's typed attributes."""
+    return {name: key.to_attribute(value) for name, value in item.items()}
+
+
+def decode_item(item: Item) -> dict[str, Any]:
+    """Convert DynamoDB's typed attributes to plain values."""
+    return {name: key.from_attribute(value) for name, value in item.items()}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import secrets
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -13,9 +12,9 @@ from eip_contract import state as key
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws import codec as shape
-from eip_arbiter.aws.codec import Codec, Key
-from eip_arbiter.aws.dynamodb import StateTable, Written, answered, plain
-from eip_arbiter.decision.models import ClusterState, HistoryEntry, HistoryFacts
+from eip_arbiter.aws.codec import Changes, Codec, Key
+from eip_arbiter.aws.dynamodb import Table, decode_item, translate_errors
+from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.models import (
     RUNBOOK_SECTIONS,
     SEVERITIES,
@@ -126,10 +125,17 @@ IDS_PER_ITEM = 4_000
 """An id has 64 characters at the most, and an item 400 KB."""
 PROBED_MS = 180_000
 """The probe looks at all of its targets once a minute."""
+CLUSTERS_PER_READ = 50
+"""DynamoDB takes 100 keys a call, and two items of each cluster are read."""
+TRIES, PAUSE_SECONDS = 3, 0.1
+SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
 
 
-class DynamoDbMemory(StateTable):
-    """Each attribute has one writer, the watch or an operator, so no write is conditional."""
+class DynamoDbFleetStore(Table):
+    """Reads many clusters at a time, and stores the reconciler's findings and the silences.
+
+    Each attribute has a single writer, the reconciler or an operator, so no write is conditional.
+    """
 
     def list_cluster_ids(self) -> frozenset[str]:
         """One GetItem, and one more for each `IDS_PER_ITEM` ids."""
@@ -165,24 +171,9 @@ class DynamoDbMemory(StateTable):
         return int(self._put({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
 
     def _set(self, cluster_id: str, values: Mapping[str, Any]) -> None:
-        """Sets these attributes of the watch's item, and removes those without a value."""
-        names = {f"#a{number}": name for number, name in enumerate(values)}
-        given = {f":{a[1:]}": values[name] for a, name in names.items() if values[name]}
-        actions = {
-            "SET": [f"#{value[1:]} = {value}" for value in given],
-            "REMOVE": [a for a, name in names.items() if not values[name]],
-        }
-        pk = key.cluster_partition_key(cluster_id)
-        update = " ".join(f"{do} {', '.join(to)}" for do, to in actions.items() if to)
-        request: dict[str, Any] = {
-            "Key": {"pk": {"S": pk}, "sk": {"S": key.CHECK_SORT_KEY}},
-            "UpdateExpression": update,
-            "ExpressionAttributeNames": names,
-        }
-        if given:
-            request["ExpressionAttributeValues"] = {v: key.to_attribute(given[v]) for v in given}
-        with answered():
-            self._client.update_item(TableName=self._table, **request)
+        """Set attributes of the reconciler's item, and remove those whose value is empty."""
+        changes: Changes = {(name,): value or None for name, value in values.items()}
+        self._update(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """One GetItem. Of several ports of an address, one that does not answer speaks for all.
@@ -206,31 +197,6 @@ class DynamoDbMemory(StateTable):
             found[public_ip] = max(asked, key=lambda word: bool(word.error))
         return found
 
-
-def to_seen(item: Mapping[str, Any]) -> CheckResult:
-    """What a look found, from its plain item; nothing from an empty one."""
-    silences = {n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)}
-    return read_findings(item.get(key.FINDINGS, "{}"), silences)
-
-
-def _word(item: dict[str, Any], target: str) -> ProbeResult | None:
-    """What the item says of a target, None if that is not what the probe writes."""
-    why = item.get(f"{target} details", "")
-    at_ms = item[f"{target} looked"]
-    since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
-    fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
-    return ProbeResult(at_ms, since_ms, why) if fits else None
-
-
-CLUSTERS_PER_READ = 50
-"""DynamoDB takes 100 keys a call, and two items of each cluster are read."""
-TRIES, PAUSE_SECONDS = 3, 0.1
-SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
-
-
-class DynamoDbFleetStore(DynamoDbMemory):
-    """Implements `clusters.FleetReader` and `watching.WatchMemory`."""
-
     def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
         for begin in range(0, len(cluster_ids), CLUSTERS_PER_READ):
@@ -246,7 +212,7 @@ class DynamoDbFleetStore(DynamoDbMemory):
                 time.sleep(PAUSE_SECONDS * 2**attempt)
             request: Any = {self._table: {"Keys": wanted, "ConsistentRead": True}}
             try:
-                with answered():
+                with translate_errors():
                     answer = self._client.batch_get_item(RequestItems=request)
             except StoreError as error:
                 why = str(error)
@@ -265,26 +231,9 @@ class DynamoDbFleetStore(DynamoDbMemory):
                 else _read(cluster_id, items[pk])
             )
 
-    def clear(self, snapshot: ClusterState) -> bool:
-        """The item stays, so that its version goes on; its new id lets the terms begin again."""
-        parts = (key.NODES, key.REPORTS, key.ADDRESSES, shape.CHALLENGES, shape.INSTANCE_EVENTS)
-        rest = (key.PAUSED_UNTIL, shape.PAUSED_BY, shape.PAUSE_REPLACED, shape.MEMBERSHIP_KEY)
-        if silences := self.read_last_check(snapshot.cluster_id).silences:
-            self.save_silences(snapshot.cluster_id, dict.fromkeys(silences, 0))
-        emptied, new = ", ".join(f"{part} = :none" for part in parts), secrets.token_hex(4)
-        done = self._update(
-            snapshot.cluster_id,
-            f"SET {emptied}, #id = :id, #v = #v + :one REMOVE {', '.join(rest)}",
-            "#v = :v",
-            {"#id": key.TABLE_ID, "#v": key.VERSION},
-            {":none": {}, ":id": new, ":one": 1, ":v": snapshot.version},
-            is_done=lambda item: item[key.TABLE_ID] == new,
-        )
-        return isinstance(done, Written)
-
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """One Query; its cost grows with `limit` alone."""
-        with answered():
+        with translate_errors():
             answer = self._client.query(
                 TableName=self._table,
                 KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
@@ -296,7 +245,22 @@ class DynamoDbFleetStore(DynamoDbMemory):
                 Limit=limit,
                 ConsistentRead=True,  # an order's end is looked for right after it was written
             )
-        return tuple(_line(cluster_id, plain(item)) for item in answer["Items"])
+        return tuple(_line(cluster_id, decode_item(item)) for item in answer["Items"])
+
+
+def to_seen(item: Mapping[str, Any]) -> CheckResult:
+    """What a look found, from its plain item; nothing from an empty one."""
+    silences = {n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)}
+    return read_findings(item.get(key.FINDINGS, "{}"), silences)
+
+
+def _word(item: Mapping[str, Any], target: str) -> ProbeResult | None:
+    """What the item says of a target, None if that is not what the probe writes."""
+    why = item.get(f"{target} details", "")
+    at_ms = item[f"{target} looked"]
+    since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
+    fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
+    return ProbeResult(at_ms, since_ms, why) if fits else None
 
 
 def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
@@ -322,9 +286,9 @@ def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> ClusterRecord:
     if item is None:
         return ClusterRecord(cluster_id, error="the table has no state of it", is_missing=True)
     try:
-        snapshot = shape.decode_state(cluster_id, plain(item))
+        snapshot = shape.decode_state(cluster_id, decode_item(item))
         return ClusterRecord(
-            cluster_id, snapshot, to_seen(plain(by_sort_key.get(key.CHECK_SORT_KEY, {})))
+            cluster_id, snapshot, to_seen(decode_item(by_sort_key.get(key.CHECK_SORT_KEY, {})))
         )
     except Exception as error:  # noqa: BLE001 - whatever is in the item: the others are shown
         return ClusterRecord(

@@ -550,6 +550,38 @@ class ClusterState:
             n for n in self.verified_nodes.values() if n.report and n.report.node_name == name
         )
 
+    def with_addresses(self, *addresses: Address) -> ClusterState:
+        """Return a copy in which these addresses replace those of the same resources."""
+        return replace(self, addresses={**self.addresses, **{a.resource: a for a in addresses}})
+
+    def with_pause(self, until_ms: int, by: str = "", replaced: str = "") -> ClusterState:
+        """Return a copy that is paused until this time, or not paused if the time is 0."""
+        return replace(self, paused_until_ms=until_ms, paused_by=by, replaced_pause=replaced)
+
+    def without_entries(self, versions: Collection[int]) -> ClusterState:
+        """Return a copy without the outbox entries of these versions."""
+        return replace(self, outbox=tuple(e for e in self.outbox if e.version not in versions))
+
+    def without_nodes(self, instance_ids: Collection[str]) -> ClusterState:
+        """Return a copy in which tombstones replace these nodes.
+
+        An address that one of the nodes holds loses its holder and keeps its last known location
+        in EC2. A move to one of the nodes ends.
+        """
+        held = [a for a in self.addresses.values() if a.holder in instance_ids]
+        state = self.with_addresses(*(replace(a, holder=None, phase=Phase.SETTLED) for a in held))
+        nodes = {i: node for i, node in self.nodes.items() if i not in instance_ids}
+        return replace(state, nodes=nodes, tombstones=build_tombstones(self, instance_ids))
+
+    def cleared(self, table_id: str) -> ClusterState:
+        """Return the state of a cluster that has left.
+
+        The version continues, so that a delayed write still conflicts. The new table ID tells the
+        agents that terms start again.
+        """
+        state = self.with_pause(0)
+        return replace(state, nodes={}, addresses={}, membership=Membership(), table_id=table_id)
+
 
 # What a decision can be. Each is a type of its own and says its rule and one plain sentence.
 
@@ -651,15 +683,3 @@ def build_tombstones(snapshot: ClusterState, instance_ids: Collection[str]) -> d
     }
     newest = sorted(kept.items(), key=lambda entry: (entry[1].received_at_ms, entry[0]))
     return dict(newest[-MAX_TOMBSTONES:])
-
-
-def release_addresses(snapshot: ClusterState, instance_ids: Collection[str]) -> tuple[Address, ...]:
-    """The addresses that these instances hold, as they are once the instances are forgotten.
-
-    With nobody, and where EC2 was last known to have them: a move to one of them ends.
-    """
-    return tuple(
-        replace(address, holder=None, phase=Phase.SETTLED)
-        for address in snapshot.addresses.values()
-        if address.holder in instance_ids
-    )

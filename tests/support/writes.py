@@ -1,0 +1,43 @@
+"""Shorthands for the most common uses of `Store.write`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from eip_arbiter.decision.models import (
+    Address,
+    ClusterState,
+    HistoryEntry,
+    ReportVersion,
+    get_report_versions,
+)
+from eip_arbiter.ports import Committed, Conflict, Store
+
+
+def write_address(
+    store: Store,
+    state: ClusterState,
+    address: Address,
+    read_set: Collection[ReportVersion] = (),
+    entry: HistoryEntry | None = None,
+) -> Committed | Conflict:
+    """Replace one address."""
+    return store.write(state, state.with_addresses(address), read_set, entry)
+
+
+def write_pause(
+    store: Store, state: ClusterState, until_ms: int, entry: HistoryEntry | None = None
+) -> Committed | Conflict:
+    """Pause the cluster, or resume it if `until_ms` is 0."""
+    return store.write(state, state.with_pause(until_ms), entry=entry)
+
+
+def remove_nodes(
+    store: Store,
+    state: ClusterState,
+    instance_ids: Collection[str],
+    entry: HistoryEntry | None = None,
+) -> Committed | Conflict:
+    """Remove nodes unless one of them has reported since `state` was read."""
+    read_set = get_report_versions(state, instance_ids)
+    return store.write(state, state.without_nodes(instance_ids), read_set, entry)
