@@ -7,20 +7,20 @@ from typing import Any
 
 import boto3
 from eip_arbiter.api.handler import ApiHandler
-from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.app import App
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)
-inspection = Inspection(
+dependencies = Dependencies(
     arbiter=app.create_arbiter(),
-    reader=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
+    fleet=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     ec2=build_ec2(app.settings, app.ec2),
     cli_options=app.settings.cli_options,
 )
-handler = ApiHandler(inspection, app.telemetry.refused)
+handler = ApiHandler(dependencies, app.telemetry.refused)
 
 
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any]:

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 from botocore.config import Config
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.app import build_arbiter
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.ec2 import ZoneCache, build_ec2
+from eip_arbiter.aws.ec2 import ZoneCache
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
@@ -98,15 +97,6 @@ def new_cluster(
 @pytest.fixture
 def cluster(new_cluster: NewCluster) -> Cluster:
     return new_cluster()
-
-
-@pytest.fixture
-def inspection(aws: EmbeddedAws, local: Local) -> Inspection:
-    settings = read_settings(aws.functions.get("Api").spec.environment)
-    looks = client(aws, "ec2", EC2_CONFIG)
-    reader = DynamoDbFleetStore(local.dynamodb, settings.table_name)
-    ec2 = build_ec2(settings, looks, config=EC2_CONFIG)
-    return Inspection(local.arbiter, reader, ec2)
 
 
 @pytest.fixture

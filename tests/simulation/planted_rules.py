@@ -9,7 +9,6 @@ from typing import Any
 
 import eip_arbiter.decision as decision_package
 from eip_arbiter.api import failover as verbs
-from eip_arbiter.api.failover import RequestWaiter
 from eip_arbiter.arbitration import arbiter
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision import rules as orders
@@ -123,7 +122,7 @@ def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
     return [
         (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.state),
-        (RequestWaiter, "wait", lambda *_: {"outcome": "accepted", "message": "accepted"}),
+        (verbs, "_wait_for_outcome", lambda *_: {"outcome": "accepted", "message": "accepted"}),
     ]
 
 

@@ -33,7 +33,7 @@ from eip_agent.report import voter
 from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
 from eip_arbiter.api.handler import ApiHandler
-from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.handler import ArbitrationHandler

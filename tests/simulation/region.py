@@ -28,8 +28,8 @@ from simulation.product import (
     Arbiter,
     ArbitrationHandler,
     ClusterState,
+    Dependencies,
     Ec2Error,
-    Inspection,
     Kinds,
     Settings,
     encode_state_response,
@@ -158,15 +158,14 @@ class Region:
         self, payload: dict[str, Any], request_id: str, respond: Callable[[Any, Invocation], None]
     ) -> None:
         """Invoke the API handler for an operator; `respond` gets the response or the error."""
-        inspection = Inspection(
-            self.arbiter, WatchMemory(self, self._seen_by_watch), Preflight(self)
-        )
         ports = Ports(self)
-        handler = ApiHandler(
-            inspection,
-            log_refusal=lambda _message: None,
+        dependencies = Dependencies(
+            self.arbiter,
+            WatchMemory(self, self._seen_by_watch),
+            Preflight(self),
             sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
         )
+        handler = ApiHandler(dependencies, log_refusal=lambda _message: None)
 
         def handle() -> dict[str, Any]:
             response = handler(payload, self._context(request_id))

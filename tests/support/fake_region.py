@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from eip_arbiter.api.handler import ApiHandler
-from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
@@ -151,8 +151,8 @@ class Region:
 
     def operate(self, payload: Any) -> Any:
         """As an operator would invoke it."""
-        inspection = Inspection(self.arbiter, reader=self, ec2=self.ec2)
-        return ApiHandler(inspection, lambda _message: None)(payload, CONTEXT)
+        dependencies = Dependencies(self.arbiter, fleet=self, ec2=self.ec2)
+        return ApiHandler(dependencies, lambda _message: None)(payload, CONTEXT)
 
     def list_cluster_ids(self) -> frozenset[str]:
         """As the verb `list` asks for them."""

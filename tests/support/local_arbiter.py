@@ -14,13 +14,13 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
 import boto3
-from eip_arbiter.api.commands import operate
-from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.handler import dispatch
+from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.app import build_arbiter
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
@@ -29,6 +29,7 @@ from eip_contract.report import NodeReport
 from lab.embedded.cloud import EmbeddedAws
 from support.cluster_driver import Cluster
 from support.fake_notifier import Silent
+from support.lambda_context import FakeLambdaContext
 
 
 class CrashedHere(Exception):
@@ -144,6 +145,8 @@ class Local:
             events=client(aws, "events", EVENTS_CONFIG),
             telemetry=self.told,
         )
+        self.fleet = DynamoDbFleetStore(dynamodb, self.settings.table_name)
+        self._ec2_reader = build_ec2(self.settings, ec2)
         self._settled: Settled | None = None
         self._arbiter = replace(assembled, notifier=Silent(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
@@ -172,10 +175,26 @@ class Local:
     def operate(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
         """An operator's request comes in."""
         self.wait(0.1)
-        reader = DynamoDbFleetStore(self.dynamodb, self.settings.table_name)
-        arbiter = self._arbiter.for_invocation(self.timeouts_ms["Api"])
-        verbs = Inspection(arbiter, reader, Ec2(self.ec2)).verbs()
-        return operate(arbiter, payload, invocation_id, verbs)
+        return self.dispatch(payload, invocation_id)
+
+    def query(self, action: str, cluster: Cluster, **fields: Any) -> dict[str, Any]:
+        """Run a read-only action for a cluster without advancing the clock."""
+        return self.dispatch({"action": action, "cluster": cluster.id, **fields})
+
+    def dispatch(
+        self, payload: Any, invocation_id: str = "request-1", **overrides: Any
+    ) -> dict[str, Any]:
+        """Pass a request to the shipped API now. A refusal raises `RefusedError`.
+
+        `overrides` replace fields of `Dependencies`. A failover request waits for its outcome only
+        if they include `sleep`, because nothing else advances the clock in the meantime.
+        """
+        action = payload.get("action") if isinstance(payload, dict) else None
+        if action in ("failover", "switchover") and "sleep" not in overrides:
+            payload = {"wait_seconds": 0, **payload}
+        dependencies = Dependencies(self._arbiter, self.fleet, self._ec2_reader)
+        context = FakeLambdaContext(self.timeouts_ms["Api"], invocation_id)
+        return dispatch(replace(dependencies, **overrides), payload, context)
 
     def announcer(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
         """The shipped announcer, with clients for the embedded AWS."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import boto3
 import pytest
-from eip_arbiter.api.queries import ASKING_MS, Inspection
+from eip_arbiter.api.queries import ASKING_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
@@ -21,9 +21,9 @@ pytestmark = pytest.mark.long
 
 
 class TestDoctor:
-    def ill(self, inspection: Inspection, cluster: Cluster) -> dict[str, str]:
+    def ill(self, local: Local, cluster: Cluster) -> dict[str, str]:
         """The checks that do not hold, by their names."""
-        answer = inspection.doctor({"cluster": cluster.id})
+        answer = local.query("doctor", cluster)
         found = {c["check"]: c["message"] for c in answer["checks"] if not c["ok"]}
         assert answer["outcome"] == ("problems" if found else "ok")
         assert all(sentence in answer["message"] for sentence in found.values())
@@ -50,7 +50,7 @@ class TestDoctor:
         assert cluster.moves(since) == []
 
     def test_says_that_ec2_would_refuse(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, inspection: Inspection
+        self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1"))
@@ -62,29 +62,27 @@ class TestDoctor:
             code="UnauthorizedOperation",
             status=403,
         )
-        assert "a dry run gave UnauthorizedOperation" in self.ill(inspection, cluster)["node"]
+        assert "a dry run gave UnauthorizedOperation" in self.ill(local, cluster)["node"]
 
-    def test_says_that_ec2_has_the_address_elsewhere(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_says_that_ec2_has_the_address_elsewhere(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         local.wait(60)
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
         cluster.world.associate("n2")
-        assert "away from n1: EC2 had it on eni-" in self.ill(inspection, cluster)["down"]
+        assert "away from n1: EC2 had it on eni-" in self.ill(local, cluster)["down"]
 
     def test_does_not_take_ec2s_old_word_for_drift(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, inspection: Inspection
+        self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
         aws.faults.describe_lag_seconds = 600.0
-        assert self.ill(inspection, cluster) == {}
+        assert self.ill(local, cluster) == {}
 
     def test_says_why_ec2_refuses_a_move(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, inspection: Inspection
+        self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
@@ -92,14 +90,14 @@ class TestDoctor:
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
         refuses = f"EC2 refuses to move {cluster.public_ip} to n2: UnauthorizedOperation."
-        assert refuses in self.ill(inspection, cluster)["down"]
+        assert refuses in self.ill(local, cluster)["down"]
 
     def test_a_node_that_is_kept_out_on_purpose_is_named_and_no_problem(
-        self, new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection
+        self, new_cluster: Callable[..., Cluster], local: Local
     ) -> None:
         cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
         local.settle_on_n1(cluster)
-        answer = inspection.doctor({"cluster": cluster.id})
+        answer = local.query("doctor", cluster)
         assert answer["outcome"] == "ok"
         assert "n3 is tagged nofailover." in [check["message"] for check in answer["checks"]]
 
@@ -130,9 +128,7 @@ class TestWithoutEc2:
         assert names.count("ec2") == 1
         assert "standby" not in names
 
-    def test_that_it_cannot_be_reached_is_told_too(
-        self, cluster: Cluster, inspection: Inspection
-    ) -> None:
+    def test_that_it_cannot_be_reached_is_told_too(self, cluster: Cluster, local: Local) -> None:
         self.well(cluster)
         nowhere = boto3.client(
             "ec2",
@@ -142,21 +138,21 @@ class TestWithoutEc2:
             aws_secret_access_key="nothing",
             config=EC2_CONFIG,
         )
-        answer = replace(inspection, ec2=Ec2(nowhere)).doctor({"cluster": cluster.id})
+        answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, ec2=Ec2(nowhere))
         assert answer["message"] == "EC2 did not answer all questions: EndpointConnectionError."
 
     def test_no_call_begins_that_could_outlast_the_function(
-        self, cluster: Cluster, local: Local, inspection: Inspection
+        self, cluster: Cluster, local: Local
     ) -> None:
         call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
         seconds = cluster.aws.stack.resources["Api"].properties["Timeout"]
         assert 1000 * int(seconds) > ASKING_MS + 2 * call_ms, "a dry run by each name"
         self.well(cluster)
-        times = iter((0,))
+        times = iter((0, 0))  # The start of the invocation, and the start of the EC2 checks.
 
         def clock() -> int:
             return local.now_ms + next(times, ASKING_MS + 1)
 
-        slow = replace(inspection, arbiter=replace(local.arbiter, clock=clock))
-        answer = slow.doctor({"cluster": cluster.id})
+        slow = replace(local.arbiter, clock=clock)
+        answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, arbiter=slow)
         assert answer["message"] == "EC2 did not answer all questions: it is too slow."

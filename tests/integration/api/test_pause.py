@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.text import format_timestamp
 from support.cluster_driver import Cluster
@@ -71,9 +70,7 @@ def test_what_ends_nothing_says_so(cluster: Cluster) -> None:
     assert "was not paused" in cluster.operate("resume")["message"]
 
 
-def test_a_pause_says_who_and_status_has_what_it_replaced(
-    cluster: Cluster, local: Local, inspection: Inspection
-) -> None:
+def test_a_pause_says_who_and_status_has_what_it_replaced(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
     first = local.operate({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
@@ -83,9 +80,7 @@ def test_a_pause_says_who_and_status_has_what_it_replaced(
     assert status["paused_by"] == "by alice"
     assert status["replaced_pause"] == f"until {first['until']} (by bob: “kernel”)"
     (check,) = [
-        check
-        for check in inspection.doctor({"action": "doctor", "cluster": cluster.id})["checks"]
-        if check["check"] == "pause"
+        check for check in local.query("doctor", cluster)["checks"] if check["check"] == "pause"
     ]
     assert check["message"] == status["message"]
     with pytest.raises(RefusedError, match=r"until .* \(by alice\) already"):

@@ -7,7 +7,6 @@ from datetime import datetime
 from typing import Any
 
 import pytest
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
@@ -51,14 +50,14 @@ class TestHistory:
         made = [call.operation for call in cluster.calls(since, "Api")]
         assert made == ["GetItem", "Query"]
 
-    def test_of_an_unknown_cluster_is_refused(self, inspection: Inspection) -> None:
+    def test_of_an_unknown_cluster_is_refused(self, local: Local) -> None:
         with pytest.raises(RefusedError, match="no cluster 'nowhere' is known"):
-            inspection.tell_history({"cluster": "nowhere"})
+            local.dispatch({"action": "history", "cluster": "nowhere"})
 
 
 class TestPlan:
-    def plan(self, inspection: Inspection, cluster: Cluster, node: str = "n1") -> dict[str, Any]:
-        answer = inspection.plan({"cluster": cluster.id, "node": node})
+    def plan(self, local: Local, cluster: Cluster, node: str = "n1") -> dict[str, Any]:
+        answer = local.query("plan", cluster, node=node)
         assert (answer["outcome"], answer["node"]) == ("ok", node)
         (address,) = answer["addresses"]
         assert answer["message"] == address["message"]
@@ -80,57 +79,51 @@ class TestPlan:
         assert cluster.table() == before
         assert cluster.moves(since) == []
 
-    def test_is_what_then_happens(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_is_what_then_happens(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
-        planned = self.plan(inspection, cluster)
+        planned = self.plan(local, cluster)
         local.hear(local.n1_dies(cluster))
         assert (planned["to"], planned["rule"]) == (cluster.holder, cluster.address.rule)
         assert cluster.holder == "n2"
 
-    def test_of_a_standby_is_that_nothing_moves(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_of_a_standby_is_that_nothing_moves(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
-        address = self.plan(inspection, cluster, "n2")
+        address = self.plan(local, cluster, "n2")
         assert (address["to"], address["rule"]) == (None, None)
         assert address["message"] == (
             f"if n2 fails now, {cluster.public_ip} (eip) stays with n1; "
             "whether Pacemaker keeps eip running there without n2 is not checked"
         )
 
-    def test_says_why_not_when_nobody_could_take_over(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_says_why_not_when_nobody_could_take_over(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.stands_by("n2", failing=("disk full",)))
-        address = self.plan(inspection, cluster)
+        address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
 
     def test_of_a_paused_cluster_is_that_nobody_would_serve_since_it_is_paused(
-        self, cluster: Cluster, local: Local, inspection: Inspection
+        self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60})
-        address = self.plan(inspection, cluster)
+        address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
         nobody = f"nobody would serve with {cluster.public_ip} (eip): {cluster.id} is paused"
         assert address["message"].startswith(f"if n1 fails now, {nobody}; ")
         assert address["reasons"] == [f"{cluster.id} is paused"]
 
     def test_does_not_count_on_a_standby_that_a_peer_has_just_lost(
-        self, cluster: Cluster, local: Local, inspection: Inspection
+        self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # lost 2 s ago
-        address = self.plan(inspection, cluster)
+        address = self.plan(local, cluster)
         lost = "n2 has not reported since n1 lost contact with it"
         assert (address["to"], address["reasons"]) == (None, [lost])
 
     def test_does_not_promise_what_ec2_refused_at_the_last_look(
-        self, cluster: Cluster, local: Local, inspection: Inspection
+        self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.stands_by("n2"))
@@ -138,22 +131,20 @@ class TestPlan:
         word = Ec2Findings(
             local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}
         )
-        writable(inspection.reader).save_check(cluster.id, CheckResult({"eip": word}))
-        address = self.plan(inspection, cluster)
+        writable(local.fleet).save_check(cluster.id, CheckResult({"eip": word}))
+        address = self.plan(local, cluster)
         assert (address["to"], address["reasons"]) == ("n2", [why])
         assert f"moves to n2, but {why}; " in address["message"]
 
     def test_chooses_the_better_one_of_two_by_the_rules_own_order(
-        self, new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection
+        self, new_cluster: Callable[..., Cluster], local: Local
     ) -> None:
         tags = {"n3": {"eip-arbiter:priority": "5"}}
         cluster = new_cluster(3, instance_tags=tags)
         local.settle_on_n1(cluster)
-        assert self.plan(inspection, cluster)["to"] == "n3"
+        assert self.plan(local, cluster)["to"] == "n3"
 
-    def test_of_a_node_that_there_is_not_is_refused(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_of_a_node_that_there_is_not_is_refused(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         with pytest.raises(RefusedError, match=f"{cluster.id} has no node 'n9'"):
-            inspection.plan({"cluster": cluster.id, "node": "n9"})
+            local.query("plan", cluster, node="n9")

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import NodeReport, ReportRejected
 from support.cluster_driver import Cluster
@@ -51,16 +50,16 @@ class TestForget:
         assert report.incarnation == 2
 
     def test_a_node_that_left_keeps_doctor_ill_no_longer(
-        self, cluster: Cluster, local: Local, inspection: Inspection, new_cluster: Any
+        self, cluster: Cluster, local: Local, new_cluster: Any
     ) -> None:
         three = new_cluster(nodes=3)
         local.settle_on_n1(three)
         local.wait(3_600)
         for report in (three.runs("n1"), three.stands_by("n2")):
             local.hear(report)
-        assert "n3 stopped reporting" in inspection.doctor({"cluster": three.id})["message"]
+        assert "n3 stopped reporting" in local.query("doctor", three)["message"]
         forget(local, three, "n3")
-        assert inspection.doctor({"cluster": three.id})["outcome"] == "ok"
+        assert local.query("doctor", three)["outcome"] == "ok"
         assert cluster.id != three.id
 
     def test_who_holds_an_address_or_is_to_get_one_is_not_forgotten(
@@ -106,9 +105,9 @@ class TestANameThatTwoNodesSay:
             local.operate({"cluster": cluster.id, **request_})
         assert cluster.table() == before
 
-    def test_is_refused_by_plan(self, cluster: Cluster, inspection: Inspection) -> None:
+    def test_is_refused_by_plan(self, cluster: Cluster, local: Local) -> None:
         with pytest.raises(RefusedError, match="call themselves"):
-            inspection.plan({"cluster": cluster.id, "node": "n2"})
+            local.query("plan", cluster, node="n2")
 
     def test_does_not_keep_an_instance_from_being_named(
         self, cluster: Cluster, local: Local
@@ -117,17 +116,15 @@ class TestANameThatTwoNodesSay:
         local.hear(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
 
-    def test_is_told_by_doctor_while_both_live(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_is_told_by_doctor_while_both_live(self, cluster: Cluster, local: Local) -> None:
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
         said = f"{ids} both report as n2"
         local.hear(cluster.stands_by("n2"))
-        assert said in inspection.doctor({"cluster": cluster.id})["message"]
+        assert said in local.query("doctor", cluster)["message"]
         local.wait(60)
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
-        assert said not in inspection.doctor({"cluster": cluster.id})["message"]
+        assert said not in local.query("doctor", cluster)["message"]
 
     def test_costs_the_evidence_no_record(self, cluster: Cluster, local: Local) -> None:
         local.operate({"action": "pause", "cluster": cluster.id, "minutes": 1})

@@ -7,9 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import operate
-from eip_arbiter.api.failover import RequestWaiter
-from eip_arbiter.api.queries import Inspection
 from eip_contract.report import NodeReport, RequestProgress
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
@@ -20,7 +17,7 @@ Ask = Callable[..., str]
 
 
 @pytest.fixture
-def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
+def ask(cluster: Cluster, local: Local) -> Ask:
     """Gives order ops-1, and its outcome; each of these reports comes while the function sleeps."""
     local.settle_on_n1(cluster)
     request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
@@ -33,8 +30,7 @@ def ask(cluster: Cluster, local: Local, inspection: Inspection) -> Ask:
             if coming:
                 local.hear(coming.pop(0), after_seconds=0)
 
-        wait = RequestWaiter(local.arbiter, inspection.reader, sleep).wait
-        return "{outcome}: {sentence}".format(**operate(local.arbiter, request, "ops-1", wait=wait))
+        return "{outcome}: {sentence}".format(**local.dispatch(request, "ops-1", sleep=sleep))
 
     return invoke
 

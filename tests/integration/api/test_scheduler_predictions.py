@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import ReasonCode
 from support.cluster_driver import Cluster
@@ -32,26 +31,22 @@ def heard(cluster: Cluster, local: Local, **word: Any) -> None:
     local.hear(cluster.stands_by("n2", **word))
 
 
-def plan(inspection: Inspection, cluster: Cluster) -> dict[str, Any]:
-    (address,) = inspection.plan({"cluster": cluster.id, "node": "n1"})["addresses"]
+def plan(local: Local, cluster: Cluster) -> dict[str, Any]:
+    (address,) = local.query("plan", cluster, node="n1")["addresses"]
     return dict(address)
 
 
-def test_a_ban_makes_doctor_ill_and_its_end_makes_it_well(
-    cluster: Cluster, local: Local, inspection: Inspection
-) -> None:
+def test_a_ban_makes_doctor_ill_and_its_end_makes_it_well(cluster: Cluster, local: Local) -> None:
     heard(cluster, local, **BANNED)
-    answer = inspection.doctor({"cluster": cluster.id})
+    answer = local.query("doctor", cluster)
     assert (answer["outcome"], COULD_NOT in answer["message"]) == ("problems", True)
     local.hear(cluster.stands_by("n2"))
-    assert inspection.doctor({"cluster": cluster.id})["outcome"] == "ok"
+    assert local.query("doctor", cluster)["outcome"] == "ok"
 
 
-def test_a_plan_tells_that_nobody_would_serve(
-    cluster: Cluster, local: Local, inspection: Inspection
-) -> None:
+def test_a_plan_tells_that_nobody_would_serve(cluster: Cluster, local: Local) -> None:
     heard(cluster, local, **BANNED)
-    address = plan(inspection, cluster)
+    address = plan(local, cluster)
     assert (address["to"], address["rule"]) == (None, "R999")
     assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [COULD_NOT])
     nobody = f"nobody would serve with {cluster.public_ip} (eip): {COULD_NOT}"
@@ -59,34 +54,34 @@ def test_a_plan_tells_that_nobody_would_serve(
 
 
 def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
-    cluster: Cluster, local: Local, inspection: Inspection
+    cluster: Cluster, local: Local
 ) -> None:
     heard(cluster, local, **UNASKED)
-    address = plan(inspection, cluster)
+    address = plan(local, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
     assert "no node has said where Pacemaker starts eip" in address["message"]
     assert address["reasons"] == ["n2 has not said yet what Pacemaker would do with eip"]
 
 
 def test_a_plan_follows_pacemaker_where_the_rules_would_prefer_another_node(
-    new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection
+    new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:priority": "5"}})
     heard(cluster, local)
     local.hear(cluster.stands_by("n3", next_node="n2"))
-    address = plan(inspection, cluster)
+    address = plan(local, cluster)
     assert (address["to"], address["pacemaker"]) == ("n2", {"n2": "n2", "n3": "n2"})
 
 
 def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
-    new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection
+    new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
     heard(cluster, local, next_node="n3")
     local.hear(cluster.stands_by("n3"))
-    assert plan(inspection, cluster)["to"] == "n2", "Pacemaker tries it next"
+    assert plan(local, cluster)["to"] == "n2", "Pacemaker tries it next"
     heard(cluster, local, next_node="n3", could_run=False)
-    address = plan(inspection, cluster)
+    address = plan(local, cluster)
     assert address["to"] is None
     assert address["message"].startswith("if n1 fails now, nobody would serve with ")
     assert address["message"].endswith("; Pacemaker starts eip on n3")
@@ -94,14 +89,14 @@ def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
 
 
 def test_a_plan_tells_that_the_nodes_differ(
-    new_cluster: Callable[..., Cluster], local: Local, inspection: Inspection
+    new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3)
     heard(cluster, local)
     local.hear(cluster.stands_by("n3"))
     assert (
         "the nodes differ on where Pacemaker starts eip (n2 says n2, n3 says n3)"
-        in plan(inspection, cluster)["message"]
+        in plan(local, cluster)["message"]
     )
 
 
@@ -122,11 +117,11 @@ def test_a_claim_is_granted_whatever_the_scheduler_said(cluster: Cluster, local:
 
 
 def test_a_plan_does_not_count_on_the_node_that_has_just_died(
-    cluster: Cluster, local: Local, inspection: Inspection
+    cluster: Cluster, local: Local
 ) -> None:
     """Its last word, some seconds ago, was that it runs the service."""
     heard(cluster, local)
     local.hear(local.n1_dies(cluster))
     local.hear(cluster.runs("n2", lost=("n1",), for_ms=0))
-    (address,) = inspection.plan({"cluster": cluster.id, "node": "n2"})["addresses"]
+    (address,) = local.query("plan", cluster, node="n2")["addresses"]
     assert (address["from"], address["to"], address["pacemaker"]) == ("n2", None, {})

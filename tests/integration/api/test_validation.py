@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import operate
 from eip_arbiter.api.requests import RefusedError, find_address
 from eip_contract.validation import format_untrusted
 from support.builders import address, snapshot
@@ -206,6 +205,6 @@ class TestPauseUntil:
         local.now_ms = 1_795_352_400_000
         request = {"action": "pause", "cluster": cluster.id, "until": until}
         with pytest.raises(RefusedError) as refusal:
-            operate(local.arbiter, request, "request-1")
+            local.dispatch(request)
         assert str(refusal.value) == f"until is {format_untrusted(until)}{why}"
         assert cluster.snapshot.paused_until_ms == 0

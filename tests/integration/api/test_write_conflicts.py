@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import operate
 from eip_arbiter.api.requests import TRIES, RefusedError
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
@@ -48,7 +47,7 @@ def asked_while_busy(
     local.wait(1)
     store = BusyStore(local, cluster, rivals)
     arbiter = replace(local.arbiter, store=store)
-    return operate(arbiter, {"cluster": cluster.id, **request}, "request-1")
+    return local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
 
 
 @pytest.mark.parametrize(
@@ -79,7 +78,9 @@ def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, loc
     store = BusyStore(local, cluster, rivals=1)
     store.rival = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
     with pytest.raises(RefusedError, match=r"by bob.*came after your `resume`"):
-        operate(replace(local.arbiter, store=store), {**resume, "cluster": cluster.id}, "r")
+        local.dispatch(
+            {**resume, "cluster": cluster.id}, "r", arbiter=replace(local.arbiter, store=store)
+        )
     assert cluster.snapshot.paused_until_ms > local.now_ms
 
 

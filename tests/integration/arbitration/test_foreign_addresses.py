@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_contract.reply import IN_USE_ELSEWHERE, UNBLOCKED
@@ -90,11 +89,11 @@ class TestWhoMayOnlyTag:
         yield
         local.ec2.meta.events.unregister("after-call.ec2.DescribeInstances", describe)
 
-    def test_is_refused_for_good(self, refused: Cluster, inspection: Inspection) -> None:
+    def test_is_refused_for_good(self, refused: Cluster, local: Local) -> None:
         assert asks(refused, "failed", 3_600) == IN_USE_ELSEWHERE
         assert asks(refused, seconds=12) == IN_USE_ELSEWHERE
         assert refused.world.holder() == "n1"
-        assert "outside this cluster" in inspection.doctor({"cluster": refused.id})["message"]
+        assert "outside this cluster" in local.query("doctor", refused)["message"]
 
     @pytest.mark.usefixtures("_own_profiles")
     def test_gains_nothing_by_tagging_the_server_too(self, cluster: Cluster) -> None:
@@ -140,15 +139,13 @@ class TestTwoStacks:
                 asks(cluster, seconds=60)
         assert len(cluster.moves()) == 1
 
-    def test_doctor_names_the_tag(
-        self, cluster: Cluster, local: Local, inspection: Inspection
-    ) -> None:
+    def test_doctor_names_the_tag(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         stack = cluster.aws.site.name
         command = f"--resources {allocation(cluster)} --tags Key={TAG_STACK},Value={stack}"
-        before = inspection.doctor({"cluster": cluster.id})
+        before = local.query("doctor", cluster)
         tag(local, allocation(cluster), TAG_STACK, stack)
-        after = inspection.doctor({"cluster": cluster.id})
+        after = local.query("doctor", cluster)
         assert (command in str(before), command in str(after)) == (True, False)
         assert before["outcome"] == after["outcome"] == "ok"
 

@@ -6,9 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.queries import Inspection
-from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_instance_tags
 from eip_arbiter.decision.models import Node
 from eip_contract.report import ReportRejected
@@ -87,9 +85,7 @@ def node(cluster: Cluster, name: str) -> Node:
 
 def ill(local: Local, cluster: Cluster) -> str:
     """What the doctor complains about."""
-    reader = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-    inspection = Inspection(local.arbiter, reader, ec2=Ec2(local.ec2))
-    answer = inspection.doctor({"cluster": cluster.id})
+    answer = local.query("doctor", cluster)
     return "" if answer["outcome"] == "ok" else str(answer["message"])
 
 

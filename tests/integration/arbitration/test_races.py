@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import operate
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Committed
@@ -339,9 +338,9 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
             called.set()
             assert late_one_is_through.wait(30)
 
-        orders = replace(long_running(local), floating_ips=Meanwhile(local, waits))
+        orders = replace(local.arbiter, floating_ips=Meanwhile(local, waits))
         ordering = threading.Thread(
-            target=lambda: answers.append(operate(orders, order, "request-1"))
+            target=lambda: answers.append(local.dispatch(order, arbiter=orders))
         )
 
         def overtakes() -> None:

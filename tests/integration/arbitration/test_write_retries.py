@@ -172,20 +172,20 @@ class TestAHistoryThatTakesNoLine:
         assert local.calls.made == ["UpdateItem"]
 
     def test_has_the_author_of_an_order_as_soon_as_it_is_accepted(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, inspection: Any
+        self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
         local.order(cluster, **AUTHOR)
         local.hear(cluster.claims("n2", lost=()))
         assert told(cluster) == []
-        grant, accepted, _ = inspection.tell_history({"cluster": cluster.id})["entries"]
+        grant, accepted, _ = local.query("history", cluster)["entries"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
         assert accepted["message"].endswith(" (by alice: “kernel update”)")
 
 
 def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
-    cluster: Cluster, local: Local, inspection: Any
+    cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     local.wait(-0.1)  # `api` waits as long
@@ -196,5 +196,5 @@ def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
         at.append(local.now_ms)
         local.wait(-0.1)
     assert len(set(at)) == 1
-    lines = inspection.tell_history({"cluster": cluster.id})["entries"]
+    lines = local.query("history", cluster)["entries"]
     assert [line["rule"] for line in lines] == ["resume", "pause", "R050"]

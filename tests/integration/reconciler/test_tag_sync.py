@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.commands import leave
-from eip_arbiter.api.queries import Inspection
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 from support.cluster_driver import Cluster
+from support.local_arbiter import Local
 from support.local_reconciler import Watched
 
 from lab.embedded.cloud import EmbeddedAws
@@ -167,7 +167,7 @@ class TestAnAddress:
         self,
         aws: EmbeddedAws,
         watched: Watched,
-        inspection: Inspection,
+        local: Local,
         *,
         key: str,
         registered: str,
@@ -189,7 +189,7 @@ class TestAnAddress:
         )
         assert mismatch in watched.problems
         assert mismatch in str(watched.heard.said[0].detail)
-        (problem,) = inspection.doctor({"cluster": cluster.id})["problems"]
+        (problem,) = local.query("doctor", cluster)["problems"]
         assert mismatch in str(problem)
 
         watched.local.hear(watched.local.n1_dies(cluster))
@@ -227,7 +227,7 @@ class TestAnAddress:
         aws: EmbeddedAws,
         ec2: Any,
         watched: Watched,
-        inspection: Inspection,
+        local: Local,
         monkeypatch: pytest.MonkeyPatch,
     ) -> None:
         watched.look(1)
@@ -243,7 +243,7 @@ class TestAnAddress:
         assert watched.cluster.moves(since) == []
         watched.look(1)
         fact = f"{watched.cluster.id} is at risk: it has no address."
-        assert inspection.doctor({"cluster": watched.cluster.id})["message"].startswith(fact)
+        assert local.query("doctor", watched.cluster)["message"].startswith(fact)
         watched.look(120)
         assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (
             "while its nodes report"

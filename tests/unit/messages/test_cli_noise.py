@@ -10,15 +10,14 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import operate
-from eip_arbiter.api.handler import ApiHandler
-from eip_arbiter.api.queries import Inspection
+from eip_arbiter.api.handler import ApiHandler, dispatch
+from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import HistoryEntry
 from eip_arbiter.health.models import CheckResult, ProbeResult
@@ -61,6 +60,7 @@ class FakeStack:
         self.arbiter = Arbiter(
             self.store, self.ec2, self.ec2, Told(), POLICY, lambda: self.now_ms, Silent()
         )
+        self._dependencies = Dependencies(self.arbiter, self, self.ec2, sleep=self._run_next_step)
         self.exchanges: list[Any] = []
         self._steps, self._noise, self._seq = list(steps), noise, itertools.count(1)
 
@@ -70,8 +70,7 @@ class FakeStack:
         self.arbiter.on_report(report, self.now_ms)
 
     def invoke(self, _verb: str, payload: Mapping[str, Any]) -> Any:
-        inspection = Inspection(self.arbiter, self, self.ec2)
-        handler = ApiHandler(inspection, lambda _message: None, self._run_next_step)
+        handler = ApiHandler(self._dependencies, lambda _message: None)
         response = json.loads(json.dumps(handler(payload, CONTEXT)))
         self.exchanges.append((payload, strip_text(response)))
         return self._noise.replace_in_json(response) if self._noise else response
@@ -83,7 +82,8 @@ class FakeStack:
         self.sleep(1)
         step = self._steps.pop(0) if self._steps else (2, {"request": progress("seen")})
         if isinstance(step, dict):
-            operate(self.arbiter, {"cluster": "web", **step}, "invocation-2")
+            context = replace(CONTEXT, aws_request_id="invocation-2")
+            dispatch(self._dependencies, {"cluster": "web", **step}, context)
         else:
             self.report(*step)
 
@@ -152,7 +152,12 @@ SCENARIOS = {
         SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"action": "cancel"}]
     ),
     "replaced": Scenario(
-        SWITCHOVER, Exit.PROBLEMS, "", 1, "replaced", steps=[{"action": "failover", "target": "n2"}]
+        SWITCHOVER,
+        Exit.PROBLEMS,
+        "",
+        1,
+        "replaced",
+        steps=[{"action": "failover", "target": "n2", "wait_seconds": 0}],
     ),
     "still pending": Scenario(f"{SWITCHOVER} --timeout 4", Exit.TIMEOUT, REQUEST_ID, 2),
     "needs force": Scenario(SWITCHOVER, Exit.REFUSED, "`--force`", standby=BANNED),

@@ -1,4 +1,1 @@
-"""An operator's request in, one answer out: the verbs, the orders, and what only looks.
-
-`operations` is the door.
-"""
+"""The operator API: one request in, one response out. `handler` is the entry point."""

@@ -1,24 +1,22 @@
-"""The operator's verbs: what a manual invoke of `functions/operate` can ask for.
+"""The actions `pause`, `resume`, `silence`, `remove-node` and `leave`.
 
-Requests are plain JSON; a request that cannot be carried out raises `RefusedError` with the reason
-and changes nothing. What was done is in the history, with who asked, since both are one write.
-Where the table does not answer that write, the outcome is `unknown`. `events/invoke/` has samples.
+An action that changes the state saves its history entry, with the operator's name, in the same
+write. `silence` and `leave` write their entries afterward.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Collection
 from datetime import datetime
-from typing import Any, Protocol
+from typing import Any
 
 from eip_contract.validation import format_untrusted
 
-from eip_arbiter.api.failover import Wait, accepted, cancel, move_ip, request_failover
 from eip_arbiter.api.requests import (
     TRIES,
     ConflictError,
+    Dependencies,
     Payload,
     RefusedError,
     find_node,
@@ -26,114 +24,26 @@ from eip_arbiter.api.requests import (
     require_committed,
 )
 from eip_arbiter.arbitration import history
-from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision import liveness, membership
 from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts, get_report_versions
-from eip_arbiter.health.problems import FleetReader
-from eip_arbiter.ports import Conflict, StoreError
-from eip_arbiter.text import format_timestamp, join_names
-
-Verb = Callable[[Mapping[str, Any]], dict[str, Any]]
-
-
-def operate(
-    arbiter: Arbiter,
-    payload: Any,
-    invocation_id: str,
-    further: Mapping[str, Verb] | None = None,
-    wait: Wait = accepted,
-) -> dict[str, Any]:
-    """Carries out one verb and answers it; `further` are verbs beside those of this module.
-
-    Raises:
-        RefusedError: for an unknown verb, a malformed request, or one that is not to be carried
-            out.
-    """
-    verbs: dict[str, Verb] = {
-        "failover": lambda payload: request_failover(arbiter, payload, invocation_id, wait),
-        "switchover": lambda payload: request_failover(arbiter, payload, invocation_id, wait),
-        "move-ip": lambda payload: move_ip(arbiter, payload),
-        "cancel": lambda payload: cancel(arbiter, payload),
-        "pause": lambda payload: pause(arbiter, payload),
-        "resume": lambda payload: resume(arbiter, payload),
-        "remove-node": lambda payload: forget(arbiter, payload),
-        **(further or {}),
-    }
-    verb = payload.get("action") if isinstance(payload, dict) else None
-    if not isinstance(verb, str) or verb not in verbs:
-        what = "missing" if verb is None else format_untrusted(verb)
-        raise RefusedError(f"the action is {what}: it is one of {', '.join(sorted(verbs))}")
-    try:
-        return _in_spite_of_others(verbs[verb], payload)
-    except StoreError as error:
-        if verb in ("list", "status", "history", "plan", "doctor"):
-            raise RefusedError(f"the table cannot be read: {error}") from error
-        sentence = f"{verb} may or may not have been done ({error}); `status` and `history` tell"
-        arbiter.telemetry.failed(sentence)
-        return {"outcome": "unknown", "message": sentence}
-
-
-def _in_spite_of_others(verb: Verb, payload: Mapping[str, Any]) -> dict[str, Any]:
-    for _ in range(TRIES - 1):
-        with suppress(ConflictError):
-            return verb(payload)
-    return verb(payload)
-
-
-def forget(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """Takes a node with all that is known of it out of the state; one that reports comes back."""
-    fields, now = Payload("remove-node", payload), arbiter.clock()
-    name = fields.name("node", "the node that is to be forgotten")
-    author = fields.author()
-    snapshot = load_cluster(arbiter.store, fields)
-    node = find_node(snapshot, name)
-    if snapshot.vote_holder == node.instance_id:
-        raise RefusedError(f"{node.name} has the third vote: stop its instance first")
-    for address in snapshot.addresses.values():
-        it = history.describe_address(address)
-        if address.holder == node.instance_id:
-            raise RefusedError(
-                f"{node.name} has {it}: `failover` or `move-ip` it to another node first"
-            )
-        if address.request and address.request.target == node.instance_id:
-            raise RefusedError(f"order {address.request.id} is to move {it} to {node.name}")
-    who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
-    sentence = f"{who} is forgotten; if its agent still reports, it registers again"
-    facts = HistoryFacts(node=node.name, by=fields.by)
-    line = history.build_entry(snapshot, None, now, "remove-node", sentence + author, facts=facts)
-    removed = snapshot.without_nodes([node.instance_id])
-    read_set = get_report_versions(snapshot, [node.instance_id])
-    after = require_committed(arbiter.store.write(snapshot, removed, read_set, line))
-    after = arbiter.flush_outbox(after)
-    arbiter.discovery.save_membership(
-        after, membership.remove_terminated(after, (node.instance_id,))
-    )
-    return {"outcome": "removed", "message": sentence}
-
-
-# The verbs `pause` and `resume`, and what is said of a pause that stands.
+from eip_arbiter.ports import Conflict
+from eip_arbiter.text import format_time, format_timestamp, join_names
 
 LONGEST_PAUSE_DAYS = 7
+LONGEST_SILENCE_DAYS = 90
 A_TIME = "2026-11-22T23:00:00Z"
+_ON_NODES = "sudo eip-agent setup --leave"
 
 
-def paused(snapshot: ClusterState) -> str:
-    """Until when a cluster is paused, by whom, and which pause that one replaced."""
-    said = [snapshot.paused_by] if snapshot.paused_by else []
-    said += [f"before it was paused {snapshot.replaced_pause}"] if snapshot.replaced_pause else []
-    until = format_timestamp(snapshot.paused_until_ms)
-    return f"{snapshot.cluster_id} is paused until {until}{_in_brackets('; '.join(said))}"
-
-
-def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
+def pause(deps: Dependencies, fields: Payload) -> dict[str, Any]:
     """Grants nothing for so many `minutes`, or `until` a time, but by order.
 
     A move that was granted goes on.
     """
-    fields, now = Payload("pause", payload), arbiter.clock()
+    now = deps.arbiter.clock()
     until_ms = ends_at_ms(fields, now, LONGEST_PAUSE_DAYS)
     said = fields.said()
-    snapshot = load_cluster(arbiter.store, fields)
+    snapshot = load_cluster(deps.arbiter.store, fields)
     cluster, minutes = snapshot.cluster_id, -(-(until_ms - now) // 60_000)
     moves = "no automatic failover, and no address follows a service that Pacemaker moves"
     sentence = f"{cluster} is paused for {minutes} min: {moves}"
@@ -151,14 +61,124 @@ def pause(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
         snapshot, None, now, "pause", sentence + _in_brackets(said), facts=facts
     )
     paused_state = snapshot.with_pause(until_ms, said, replaced)
-    after = require_committed(arbiter.store.write(snapshot, paused_state, entry=line))
-    arbiter.flush_outbox(after)
+    after = require_committed(deps.arbiter.store.write(snapshot, paused_state, entry=line))
+    deps.arbiter.flush_outbox(after)
     return {
         "outcome": "paused",
         "until_ms": until_ms,
         "until": format_timestamp(until_ms),
         "message": sentence,
     }
+
+
+def resume(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Ends the pause that stands, and decides at once what it held back.
+
+    Where other writes come first, one of them may be a pause: nobody asked for the end of that.
+    """
+    now = deps.arbiter.clock()
+    author = fields.author()
+    snapshot = load_cluster(deps.arbiter.store, fields)
+    meant = snapshot.paused_until_ms
+    sentence = f"{snapshot.cluster_id} was not paused"
+    if meant > now:
+        sentence = f"{snapshot.cluster_id} fails over automatically again"
+        who = _in_brackets(snapshot.paused_by)
+        sentence += f"; its pause{who} would have ended at {format_timestamp(meant)}"
+    facts = HistoryFacts(by=fields.by)
+    for _ in range(TRIES):
+        line = history.build_entry(snapshot, None, now, "resume", sentence + author, facts=facts)
+        try:
+            after = require_committed(
+                deps.arbiter.store.write(snapshot, snapshot.with_pause(0), (), line)
+            )
+        except ConflictError:
+            snapshot = load_cluster(deps.arbiter.store, fields)
+            if snapshot.paused_until_ms in (meant, 0):
+                continue
+            told = f"{paused(snapshot)}, which came after your `resume`; another one ends it"
+            raise RefusedError(told) from None
+        deps.arbiter.reconcile_after_command(after)
+        return {"outcome": "resumed", "message": sentence}
+    raise RefusedError("the state changed again and again, and nothing was done; ask again")
+
+
+def silence(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Nobody is told of a problem and its consequences for a while; `end` ends that."""
+    now = deps.arbiter.clock()
+    key, author = fields.key("problem"), fields.author()
+    until_ms = 0 if fields.flag("end") else ends_at_ms(fields, now, LONGEST_SILENCE_DAYS)
+    snapshot = load_cluster(deps.arbiter.store, fields)
+    seen = deps.fleet.read_last_check(snapshot.cluster_id)
+    listed = [problem.key for problem in deps.checker.check_cluster(snapshot, seen).problems]
+    if key not in (*listed, *seen.alerts, *seen.silences):
+        has = f"it has {', '.join(listed) or 'none'}"
+        raise RefusedError(f"{snapshot.cluster_id} has no problem {key}: {has}")
+    over = {name: 0 for name, at_ms in seen.silences.items() if at_ms <= now}
+    deps.fleet.save_silences(snapshot.cluster_id, {**over, key: until_ms})
+    sentence = f"{key} is silenced {f'until {format_time(until_ms)}' if until_ms else 'no longer'}"
+    facts = HistoryFacts(by=fields.by)
+    deps.arbiter.write_history(
+        [history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)]
+    )
+    return {"outcome": "ok", "until_ms": until_ms or None, "message": sentence}
+
+
+def remove_node(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Takes a node with all that is known of it out of the state; one that reports comes back."""
+    now = deps.arbiter.clock()
+    name = fields.name("node", "the node that is to be forgotten")
+    author = fields.author()
+    snapshot = load_cluster(deps.arbiter.store, fields)
+    node = find_node(snapshot, name)
+    if snapshot.vote_holder == node.instance_id:
+        raise RefusedError(f"{node.name} has the third vote: stop its instance first")
+    for address in snapshot.addresses.values():
+        it = history.describe_address(address)
+        if address.holder == node.instance_id:
+            raise RefusedError(
+                f"{node.name} has {it}: `failover` or `move-ip` it to another node first"
+            )
+        if address.request and address.request.target == node.instance_id:
+            raise RefusedError(f"order {address.request.id} is to move {it} to {node.name}")
+    who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
+    sentence = f"{who} is forgotten; if its agent still reports, it registers again"
+    facts = HistoryFacts(node=node.name, by=fields.by)
+    line = history.build_entry(snapshot, None, now, "remove-node", sentence + author, facts=facts)
+    removed = snapshot.without_nodes([node.instance_id])
+    read_set = get_report_versions(snapshot, [node.instance_id])
+    after = require_committed(deps.arbiter.store.write(snapshot, removed, read_set, line))
+    after = deps.arbiter.flush_outbox(after)
+    deps.arbiter.discovery.save_membership(
+        after, membership.remove_terminated(after, (node.instance_id,))
+    )
+    return {"outcome": "removed", "message": sentence}
+
+
+def leave(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """The history stays, and the next per-minute check closes the alerts."""
+    now = deps.arbiter.clock()
+    cluster, gone = fields.name("cluster", "the cluster"), fields.names("gone")
+    is_dry, author = fields.flag("dry_run"), fields.author()
+    fields.complete()
+    snapshot = deps.arbiter.store.read(cluster)
+    if snapshot is None or snapshot.is_empty:
+        return {"outcome": "ok", "known": False, "message": f"nothing is known of {cluster}"}
+    _refuse_while_needed(snapshot, gone, now)
+    if is_dry:
+        return {"outcome": "ok", "known": True, "message": f"{cluster} can leave"}
+    snapshot = deps.arbiter.flush_outbox(snapshot)
+    if silences := deps.fleet.read_last_check(cluster).silences:
+        deps.fleet.save_silences(cluster, dict.fromkeys(silences, 0))
+    cleared = snapshot.cleared(secrets.token_hex(4))
+    if isinstance(deps.arbiter.store.write(snapshot, cleared), Conflict):
+        raise ConflictError("the state changed meanwhile and nothing was done; ask again")
+    sentence = f"{cluster} has left the arbiter"
+    facts = HistoryFacts(by=fields.by)
+    deps.arbiter.write_history(
+        [history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)]
+    )
+    return {"outcome": "removed", "known": True, "message": sentence}
 
 
 def ends_at_ms(fields: Payload, now_ms: int, most_days: int) -> int:
@@ -190,77 +210,16 @@ def ends_at_ms(fields: Payload, now_ms: int, most_days: int) -> int:
     return until_ms
 
 
-def resume(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """Ends the pause that stands, and decides at once what it held back.
-
-    Where other writes come first, one of them may be a pause: nobody asked for the end of that.
-    """
-    fields, now = Payload("resume", payload), arbiter.clock()
-    author = fields.author()
-    snapshot = load_cluster(arbiter.store, fields)
-    meant = snapshot.paused_until_ms
-    sentence = f"{snapshot.cluster_id} was not paused"
-    if meant > now:
-        sentence = f"{snapshot.cluster_id} fails over automatically again"
-        who = _in_brackets(snapshot.paused_by)
-        sentence += f"; its pause{who} would have ended at {format_timestamp(meant)}"
-    facts = HistoryFacts(by=fields.by)
-    for _ in range(TRIES):
-        line = history.build_entry(snapshot, None, now, "resume", sentence + author, facts=facts)
-        try:
-            after = require_committed(
-                arbiter.store.write(snapshot, snapshot.with_pause(0), (), line)
-            )
-        except ConflictError:
-            snapshot = load_cluster(arbiter.store, fields)
-            if snapshot.paused_until_ms in (meant, 0):
-                continue
-            told = f"{paused(snapshot)}, which came after your `resume`; another one ends it"
-            raise RefusedError(told) from None
-        arbiter.reconcile_after_command(after)
-        return {"outcome": "resumed", "message": sentence}
-    raise RefusedError("the state changed again and again, and nothing was done; ask again")
+def paused(snapshot: ClusterState) -> str:
+    """Until when a cluster is paused, by whom, and which pause that one replaced."""
+    said = [snapshot.paused_by] if snapshot.paused_by else []
+    said += [f"before it was paused {snapshot.replaced_pause}"] if snapshot.replaced_pause else []
+    until = format_timestamp(snapshot.paused_until_ms)
+    return f"{snapshot.cluster_id} is paused until {until}{_in_brackets('; '.join(said))}"
 
 
 def _in_brackets(said: str) -> str:
     return f" ({said})" if said else ""
-
-
-# The verb `leave`: the arbiter forgets a whole cluster, once none of its nodes depends on it.
-
-_ON_NODES = "sudo eip-agent setup --leave"
-
-
-class SilenceStore(FleetReader, Protocol):
-    """Stores the silences that operators set for problems."""
-
-    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """Store when each silence ends, by problem key. A time of 0 ends the silence."""
-
-
-def leave(arbiter: Arbiter, table: SilenceStore, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """The history stays, and the next per-minute check closes the alerts."""
-    fields, now = Payload("leave", payload), arbiter.clock()
-    cluster, gone = fields.name("cluster", "the cluster"), fields.names("gone")
-    is_dry, author = fields.flag("dry_run"), fields.author()
-    fields.complete()
-    snapshot = arbiter.store.read(cluster)
-    if snapshot is None or snapshot.is_empty:
-        return {"outcome": "ok", "known": False, "message": f"nothing is known of {cluster}"}
-    _refuse_while_needed(snapshot, gone, now)
-    if is_dry:
-        return {"outcome": "ok", "known": True, "message": f"{cluster} can leave"}
-    snapshot = arbiter.flush_outbox(snapshot)
-    if silences := table.read_last_check(cluster).silences:
-        table.save_silences(cluster, dict.fromkeys(silences, 0))
-    if isinstance(arbiter.store.write(snapshot, snapshot.cleared(secrets.token_hex(4))), Conflict):
-        raise ConflictError("the state changed meanwhile and nothing was done; ask again")
-    sentence = f"{cluster} has left the arbiter"
-    facts = HistoryFacts(by=fields.by)
-    arbiter.write_history(
-        [history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)]
-    )
-    return {"outcome": "removed", "known": True, "message": sentence}
 
 
 def _refuse_while_needed(snapshot: ClusterState, gone: Collection[str], now_ms: int) -> None:

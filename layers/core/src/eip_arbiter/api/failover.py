@@ -1,19 +1,19 @@
-"""The verbs that send an address somewhere: an order, its `cancel`, and the `move-ip` by hand.
+"""The actions that move a floating IP: `failover`, `switchover`, `cancel` and `move-ip`.
 
-`failover` and `switchover` are two names of one order. What cannot work is refused with the reason
-before anything stops. An accepted order is in the state before anything is done about it.
+`failover` and `switchover` are two names for one action. A request that cannot succeed is refused
+before any service stops. An accepted request is saved in the state before anything acts on it.
+The function then waits for the outcome, so that the caller does not have to poll.
 """
 
 from __future__ import annotations
 
 import contextlib
-import time
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
 from eip_arbiter.api.requests import (
     ConflictError,
+    Dependencies,
     Payload,
     RefusalCode,
     RefusedError,
@@ -39,17 +39,115 @@ from eip_arbiter.decision.models import (
     fingerprint_prefix,
 )
 from eip_arbiter.health import readiness
-from eip_arbiter.health.problems import FleetReader, describe_progress
+from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 
 ORDER_MS = 600_000
 """The longest that Pacemaker may be at work for an order: a large database stops for minutes."""
+
 WAIT_SECONDS = 15
 FORCED_DRY_RUN_MS = 5_000
 """A forced request starts no dry run later than this, so that a slow EC2 cannot use up its time."""
 
-Wait = Callable[[RuleContext, FailoverRequest, int], dict[str, Any]]
-"""Gives an order's outcome, once it is over or at that time of the arbiter's clock."""
+LOOK_SECONDS = 0.25
+LINES = 40
+"""Enough for the five orders that are remembered, with their moves."""
+
+
+def request_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Has the target's Pacemaker take the service over, and says what became of it.
+
+    Idempotent by request id: asked again, it only waits for the first one.
+    """
+    holder = fields.name("active_node", "the node that holds the address", "")
+    order_id = fields.name("request_id", "this order", fields.invocation_id)
+    wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
+    wish = _MoveRequest.read(deps.arbiter, fields)
+    case = wish.case
+    times = case.now_ms, case.now_ms + ORDER_MS
+    wanted = FailoverRequest(
+        order_id, wish.target.instance_id, wish.force, *times, case.address.holder or ""
+    )
+    if not _is_known(case, wanted):
+        _refuse_order(wish, holder)
+        _ask_ec2(deps.arbiter, wish)
+        if wish.dry_run:
+            lifts = f"lift the bans, failures and standby of {wish.target.name}, start the service"
+            does = (
+                f"Pacemaker would {f'{lifts} there, and ' if wish.force else ''}move {wish.route}"
+            )
+            return wish.answer_dry_run(does)
+        try:
+            after = _accept(deps.arbiter, fields.verb, wish, wanted)
+        except StoreError as error:
+            sentence = (
+                f"order {order_id} may or may not have been accepted ({error}); ask again with "
+                f"request_id {order_id}, which does it once at the most, or ask `status`"
+            )
+            deps.arbiter.telemetry.failed(sentence, cluster=case.state.cluster_id)
+            return {**wish.answer("unknown", sentence), "request": order_id}
+        case = RuleContext(after, case.address, case.policy, case.now_ms)
+    elif wish.dry_run:
+        return wish.answer("would-not-move", f"order {order_id} was given before")
+    outcome = _wait_for_outcome(deps, case, wanted, case.now_ms + wait_ms)
+    return {**outcome, "request": order_id, "to": wish.target.name}
+
+
+def cancel(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Takes back the order that stands for an address."""
+    meant, author = fields.name("request", "the order, by its request_id", ""), fields.author()
+    case = _case(deps.arbiter, fields)
+    standing, it = case.request_address.request, describe_address(case.address)
+    if standing is None:
+        raise RefusedError(f"no order stands for {it}; `history` says what became of the last one")
+    if meant and meant != standing.id:
+        raise RefusedError(f"the order that stands for {it} is {standing.id}, not {meant}")
+    reason = "it is cancelled"
+    said = f"order {standing.id} ends: {reason}"
+    facts = HistoryFacts(
+        ended_request_id=standing.id,
+        request_outcome=RequestOutcome.CANCELED,
+        by=fields.by,
+        reason=reason + author,
+    )
+    deps.arbiter.reconcile_after_command(
+        require_committed(deps.arbiter.write_request(case, None, "cancel", said + author, facts))
+    )
+    follows = "if Pacemaker is already moving the service, the address follows it"
+    follows += " after `resume`" if case.is_paused else ""
+    return {"outcome": "canceled", "request": standing.id, "message": f"{said}; {follows}"}
+
+
+def move_ip(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Moves the address alone, for a service outside Pacemaker. The rules go on as ever."""
+    wish = _MoveRequest.read(deps.arbiter, fields)
+    snapshot, target = wish.case.state, wish.target
+    for address in wish.case.group:
+        _refuse_move(wish.case.for_address(address), wish)
+    _ask_ec2(deps.arbiter, wish)
+    if wish.dry_run:
+        return wish.answer_dry_run(f"EC2 would move {wish.route}")
+    resources = [address.resource for address in wish.case.group]
+    for resource in resources:
+        address, before = find_address(snapshot, resource), snapshot
+        # Another function may have begun to move it while the one before it was moved.
+        case = RuleContext(snapshot, address, deps.arbiter.policy, deps.arbiter.clock())
+        _refuse_move(case, wish)
+        facts = replace(replace(wish, case=case).facts, reason=f"by hand{wish.author}")
+        sentence = f"{target.name} gets {describe_address(address)} under term {address.term + 1}"
+        grant = Grant(
+            MANUAL_RULE, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts
+        )
+        snapshot = deps.arbiter.commit(snapshot, address, grant)
+        deps.arbiter.notifier.flush()
+        if snapshot is before:
+            raise ConflictError(
+                f"the state changed before {describe_address(address)} was moved; ask again"
+            )
+    moved = [find_address(snapshot, resource) for resource in resources]
+    is_done = all((a.holder, a.phase) == (target.instance_id, Phase.SETTLED) for a in moved)
+    where = "; ".join(narrating.describe_placement(snapshot, address) for address in moved)
+    return wish.answer("moved" if is_done else "accepted", where)
 
 
 @dataclass(frozen=True)
@@ -91,133 +189,11 @@ class _MoveRequest:
         return {**self.answer("would-move", f"{plan}; nothing was done"), "plan": plan}
 
 
-def request_failover(
-    arbiter: Arbiter, payload: Mapping[str, Any], invocation_id: str, wait: Wait
-) -> dict[str, Any]:
-    """Has the target's Pacemaker take the service over, and says what became of it.
-
-    Idempotent by request id: asked again, it only waits for the first one.
-    """
-    fields = Payload(payload["action"], payload)
-    holder = fields.name("active_node", "the node that holds the address", "")
-    order_id = fields.name("request_id", "this order", invocation_id)
-    wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
-    wish = _MoveRequest.read(arbiter, fields)
-    case = wish.case
-    times = case.now_ms, case.now_ms + ORDER_MS
-    wanted = FailoverRequest(
-        order_id, wish.target.instance_id, wish.force, *times, case.address.holder or ""
-    )
-    if not _is_known(case, wanted):
-        _refuse_order(wish, holder)
-        _ask_ec2(arbiter, wish)
-        if wish.dry_run:
-            lifts = f"lift the bans, failures and standby of {wish.target.name}, start the service"
-            does = (
-                f"Pacemaker would {f'{lifts} there, and ' if wish.force else ''}move {wish.route}"
-            )
-            return wish.answer_dry_run(does)
-        try:
-            after = _accept(arbiter, fields.verb, wish, wanted)
-        except StoreError as error:
-            sentence = (
-                f"order {order_id} may or may not have been accepted ({error}); ask again with "
-                f"request_id {order_id}, which does it once at the most, or ask `status`"
-            )
-            arbiter.telemetry.failed(sentence, cluster=case.state.cluster_id)
-            return {**wish.answer("unknown", sentence), "request": order_id}
-        case = RuleContext(after, case.address, case.policy, case.now_ms)
-    elif wish.dry_run:
-        return wish.answer("would-not-move", f"order {order_id} was given before")
-    return {
-        **wait(case, wanted, case.now_ms + wait_ms),
-        "request": order_id,
-        "to": wish.target.name,
-    }
-
-
-def cancel(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """Takes back the order that stands for an address."""
-    fields = Payload("cancel", payload)
-    meant, author = fields.name("request", "the order, by its request_id", ""), fields.author()
-    case = _case(arbiter, fields)
-    standing, it = case.request_address.request, describe_address(case.address)
-    if standing is None:
-        raise RefusedError(f"no order stands for {it}; `history` says what became of the last one")
-    if meant and meant != standing.id:
-        raise RefusedError(f"the order that stands for {it} is {standing.id}, not {meant}")
-    reason = "it is cancelled"
-    said = f"order {standing.id} ends: {reason}"
-    facts = HistoryFacts(
-        ended_request_id=standing.id,
-        request_outcome=RequestOutcome.CANCELED,
-        by=fields.by,
-        reason=reason + author,
-    )
-    arbiter.reconcile_after_command(
-        require_committed(arbiter.write_request(case, None, "cancel", said + author, facts))
-    )
-    follows = "if Pacemaker is already moving the service, the address follows it"
-    follows += " after `resume`" if case.is_paused else ""
-    return {"outcome": "canceled", "request": standing.id, "message": f"{said}; {follows}"}
-
-
-def move_ip(arbiter: Arbiter, payload: Mapping[str, Any]) -> dict[str, Any]:
-    """Moves the address alone, for a service outside Pacemaker. The rules go on as ever."""
-    wish = _MoveRequest.read(arbiter, Payload("move-ip", payload))
-    snapshot, target = wish.case.state, wish.target
-    for address in wish.case.group:
-        _refuse_move(wish.case.for_address(address), wish)
-    _ask_ec2(arbiter, wish)
-    if wish.dry_run:
-        return wish.answer_dry_run(f"EC2 would move {wish.route}")
-    resources = [address.resource for address in wish.case.group]
-    for resource in resources:
-        address, before = find_address(snapshot, resource), snapshot
-        # Another function may have begun to move it while the one before it was moved.
-        case = RuleContext(snapshot, address, arbiter.policy, arbiter.clock())
-        _refuse_move(case, wish)
-        facts = replace(replace(wish, case=case).facts, reason=f"by hand{wish.author}")
-        sentence = f"{target.name} gets {describe_address(address)} under term {address.term + 1}"
-        grant = Grant(
-            MANUAL_RULE, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts
-        )
-        snapshot = arbiter.commit(snapshot, address, grant)
-        arbiter.notifier.flush()
-        if snapshot is before:
-            raise ConflictError(
-                f"the state changed before {describe_address(address)} was moved; ask again"
-            )
-    moved = [find_address(snapshot, resource) for resource in resources]
-    is_done = all((a.holder, a.phase) == (target.instance_id, Phase.SETTLED) for a in moved)
-    where = "; ".join(narrating.describe_placement(snapshot, address) for address in moved)
-    return wish.answer("moved" if is_done else "accepted", where)
-
-
 def _case(arbiter: Arbiter, fields: Payload) -> RuleContext:
     """Reads the last fields of a request, and the state of the address that they name."""
     resource = fields.resource()
     snapshot = load_cluster(arbiter.store, fields)
     return RuleContext(snapshot, find_address(snapshot, resource), arbiter.policy, arbiter.clock())
-
-
-def _accept(
-    arbiter: Arbiter, action: str, wish: _MoveRequest, wanted: FailoverRequest
-) -> ClusterState:
-    """Write a failover request, which replaces any pending request, and apply the rules."""
-    facts = replace(wish.facts, request_id=wanted.id)
-    text = f"order {wanted.id} is accepted: {wish.route}{', forced' if wanted.force else ''}"
-    if pending := wish.case.request_address.request:
-        reason = f"{wanted.id} replaces it"
-        text += f"; order {pending.id} ends: {reason}"
-        facts = replace(
-            facts,
-            ended_request_id=pending.id,
-            request_outcome=RequestOutcome.REPLACED,
-            reason=reason + wish.author,
-        )
-    written = arbiter.write_request(wish.case, wanted, action, text + wish.author, facts)
-    return arbiter.reconcile_after_command(require_committed(written))
 
 
 def _is_known(case: RuleContext, wanted: FailoverRequest) -> bool:
@@ -318,61 +294,63 @@ def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
             raise RefusedError(f"{said}; nothing was done, `doctor` says more")
 
 
-# What became of an order: the invoked function waits for that, so that its caller need not.
-
-LOOK_SECONDS = 0.25
-LINES = 40
-"""Enough for the five orders that are remembered, with their moves."""
-
-
-def accepted(_case: RuleContext, order: FailoverRequest, _until_ms: int) -> dict[str, Any]:
-    """The outcome for a caller that cannot wait."""
-    return {"outcome": "accepted", "message": f"order {order.id} is accepted"}
-
-
-@dataclass(frozen=True)
-class RequestWaiter:
-    """Repeats what R020 says of an order, and judges nothing itself."""
-
-    arbiter: Arbiter
-    history: FleetReader
-    sleep: Callable[[float], None] = time.sleep
-
-    def wait(self, case: RuleContext, order: FailoverRequest, until_ms: int) -> dict[str, Any]:
-        """`moved` or `ended` with the reason; at `until_ms`, `accepted` and what is going on."""
-        snapshot, resource = case.state, case.address.resource
-        while _stands(snapshot, order) and self.arbiter.clock() < until_ms:
-            self.sleep(LOOK_SECONDS)
-            with contextlib.suppress(StoreError):
-                snapshot = self._look(self.arbiter.store.read(snapshot.cluster_id) or snapshot)
-        address = snapshot.addresses.get(resource)
-        where = (
-            narrating.describe_placement(snapshot, address)
-            if address
-            else f"{resource} has no address"
+def _accept(
+    arbiter: Arbiter, action: str, wish: _MoveRequest, wanted: FailoverRequest
+) -> ClusterState:
+    """Write a failover request, which replaces any pending request, and apply the rules."""
+    facts = replace(wish.facts, request_id=wanted.id)
+    text = f"order {wanted.id} is accepted: {wish.route}{', forced' if wanted.force else ''}"
+    if pending := wish.case.request_address.request:
+        reason = f"{wanted.id} replaces it"
+        text += f"; order {pending.id} ends: {reason}"
+        facts = replace(
+            facts,
+            ended_request_id=pending.id,
+            request_outcome=RequestOutcome.REPLACED,
+            reason=reason + wish.author,
         )
-        if _stands(snapshot, order):
-            now = replace(case, state=snapshot, address=address or case.address)
-            sentence = f"{describe_progress(now, order)}; {where}"
-            return {"outcome": "accepted", "progress": _progress(now, order), "message": sentence}
-        end = self._find_end(snapshot, order)
-        if end is None or end.request_outcome is None:
-            return {"outcome": "unknown", "message": f"the order is over, see `history`; {where}"}
-        outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
-        return {"outcome": outcome, "message": f"{end.reason}; {where}"}
+    written = arbiter.write_request(wish.case, wanted, action, text + wish.author, facts)
+    return arbiter.reconcile_after_command(require_committed(written))
 
-    def _look(self, snapshot: ClusterState) -> ClusterState:
-        """While all nodes are silent, no report has the rules end the order."""
-        now_ms = self.arbiter.clock()
-        is_heard = any(liveness.is_fresh(node, now_ms) for node in snapshot.verified_nodes.values())
-        return snapshot if is_heard else self.arbiter.reconcile_after_command(snapshot)
 
-    def _find_end(self, snapshot: ClusterState, order: FailoverRequest) -> HistoryFacts | None:
-        """Return the facts of the newest history entry that ends this request."""
-        entries = list(reversed(snapshot.outbox))
+def _wait_for_outcome(
+    deps: Dependencies, case: RuleContext, order: FailoverRequest, until_ms: int
+) -> dict[str, Any]:
+    """`moved` or `ended` with the reason; at `until_ms`, `accepted` and what is going on.
+
+    Rule R020 decides when and why a request ends. This function only reports that decision.
+    """
+    snapshot, resource = case.state, case.address.resource
+    while _stands(snapshot, order) and deps.arbiter.clock() < until_ms:
+        deps.sleep(LOOK_SECONDS)
         with contextlib.suppress(StoreError):
-            entries += self.history.read_history(snapshot.cluster_id, LINES)
-        return next((e.facts for e in entries if e.facts.ended_request_id == order.id), None)
+            snapshot = _reconcile_if_silent(
+                deps.arbiter, deps.arbiter.store.read(snapshot.cluster_id) or snapshot
+            )
+    address = snapshot.addresses.get(resource)
+    where = (
+        narrating.describe_placement(snapshot, address) if address else f"{resource} has no address"
+    )
+    if _stands(snapshot, order):
+        now = replace(case, state=snapshot, address=address or case.address)
+        sentence = f"{describe_progress(now, order)}; {where}"
+        return {"outcome": "accepted", "progress": _progress(now, order), "message": sentence}
+    end = _find_end(deps, snapshot, order)
+    if end is None or end.request_outcome is None:
+        return {"outcome": "unknown", "message": f"the order is over, see `history`; {where}"}
+    outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
+    return {"outcome": outcome, "message": f"{end.reason}; {where}"}
+
+
+def _stands(snapshot: ClusterState, order: FailoverRequest) -> bool:
+    return any(a.request and a.request.id == order.id for a in snapshot.addresses.values())
+
+
+def _reconcile_if_silent(arbiter: Arbiter, snapshot: ClusterState) -> ClusterState:
+    """While all nodes are silent, no report has the rules end the order."""
+    now_ms = arbiter.clock()
+    is_heard = any(liveness.is_fresh(node, now_ms) for node in snapshot.verified_nodes.values())
+    return snapshot if is_heard else arbiter.reconcile_after_command(snapshot)
 
 
 def _progress(case: RuleContext, order: FailoverRequest) -> dict[str, Any]:
@@ -389,5 +367,11 @@ def _progress(case: RuleContext, order: FailoverRequest) -> dict[str, Any]:
     }
 
 
-def _stands(snapshot: ClusterState, order: FailoverRequest) -> bool:
-    return any(a.request and a.request.id == order.id for a in snapshot.addresses.values())
+def _find_end(
+    deps: Dependencies, snapshot: ClusterState, order: FailoverRequest
+) -> HistoryFacts | None:
+    """Return the facts of the newest history entry that ends this request."""
+    entries = list(reversed(snapshot.outbox))
+    with contextlib.suppress(StoreError):
+        entries += deps.fleet.read_history(snapshot.cluster_id, LINES)
+    return next((e.facts for e in entries if e.facts.ended_request_id == order.id), None)

@@ -1,283 +1,49 @@
-"""The operator's verbs that move nothing: they look, silence a problem, or forget a cluster.
+"""The read-only actions: `list`, `status`, `history`, `plan` and `doctor`.
 
-Each answers in words, and in fields that say the same. `events/invoke/` has a sample of each.
+Each response has a message for people, and fields with the same information for scripts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 from eip_contract.report import ReportRejected, ResourceState
 
-from eip_arbiter.api.commands import SilenceStore, ends_at_ms, leave
-from eip_arbiter.api.requests import Payload, RefusedError, find_node, load_cluster
+from eip_arbiter.api.requests import Dependencies, Payload, RefusedError, find_node, load_cluster
 from eip_arbiter.arbitration import history
-from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import (
-    ClusterState,
-    Decision,
-    Grant,
-    HistoryEntry,
-    HistoryFacts,
-    Node,
-)
+from eip_arbiter.decision.models import ClusterState, Decision, Grant, HistoryEntry, Node
 from eip_arbiter.health import readiness
-from eip_arbiter.health.models import (
-    CRITICAL,
-    INFO,
-    SEVERITY_LABELS,
-    WARNING,
-    CheckResult,
-    Ec2Reader,
-)
-from eip_arbiter.health.problems import (
-    AddressHealth,
-    ClusterHealth,
-    FleetHealth,
-    HealthChecker,
-)
+from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, CheckResult
+from eip_arbiter.health.problems import AddressHealth, ClusterHealth, HealthChecker
 from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
 from eip_arbiter.text import format_time, format_timestamp
 
 USUAL_CLUSTERS, MOST_CLUSTERS = 100, 10_000
-LONGEST_SILENCE_DAYS = 90
 USUAL_LINES, MOST_LINES = 20, 100
-
-
-@dataclass(frozen=True)
-class Inspection:
-    """What the verbs read from; `options` are as in `Judge`."""
-
-    arbiter: Arbiter
-    reader: SilenceStore
-    ec2: Ec2Reader
-    cli_options: str = ""
-
-    def verbs(self) -> dict[str, Callable[[Mapping[str, Any]], dict[str, Any]]]:
-        """The verbs by their names; each raises `RefusedError` for what it cannot answer."""
-        return {
-            "list": self.list_clusters,
-            "status": lambda payload: format_status(*self._cluster(Payload("status", payload))),
-            "history": self.tell_history,
-            "plan": self.plan,
-            "doctor": self.doctor,
-            "silence": self.silence,
-            "leave": lambda payload: leave(self.arbiter, self.reader, payload),
-        }
-
-    @property
-    def _judge(self) -> HealthChecker:
-        return HealthChecker(self.arbiter.policy, self.arbiter.clock, self.cli_options)
-
-    def _cluster(self, fields: Payload) -> tuple[ClusterHealth, ClusterState]:
-        snapshot = load_cluster(self.arbiter.store, fields)
-        return self._judge.check_cluster(
-            snapshot, self.reader.read_last_check(snapshot.cluster_id)
-        ), snapshot
-
-    def list_clusters(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """The problems of every cluster, the worst first."""
-        fields = Payload("list", payload)
-        limit = fields.whole("limit", 1, MOST_CLUSTERS, USUAL_CLUSTERS)
-        fields.complete()
-        return format_fleet(self._judge.check_fleet(self.reader), limit)
-
-    def doctor(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """The problems of one cluster, with what EC2 says now."""
-        snapshot = load_cluster(self.arbiter.store, Payload("doctor", payload))
-        seen = self.reader.read_last_check(snapshot.cluster_id)
-        return run_doctor(self._judge, self.ec2, snapshot, seen)
-
-    def silence(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """Nobody is told of a problem and its consequences for a while; `end` ends that."""
-        fields, now = Payload("silence", payload), self.arbiter.clock()
-        key, author = fields.key("problem"), fields.author()
-        until_ms = 0 if fields.flag("end") else ends_at_ms(fields, now, LONGEST_SILENCE_DAYS)
-        snapshot = load_cluster(self.arbiter.store, fields)
-        seen = self.reader.read_last_check(snapshot.cluster_id)
-        listed = [problem.key for problem in self._judge.check_cluster(snapshot, seen).problems]
-        if key not in (*listed, *seen.alerts, *seen.silences):
-            has = f"it has {', '.join(listed) or 'none'}"
-            raise RefusedError(f"{snapshot.cluster_id} has no problem {key}: {has}")
-        over = {name: 0 for name, at_ms in seen.silences.items() if at_ms <= now}
-        self.reader.save_silences(snapshot.cluster_id, {**over, key: until_ms})
-        sentence = (
-            f"{key} is silenced {f'until {format_time(until_ms)}' if until_ms else 'no longer'}"
-        )
-        facts = HistoryFacts(by=fields.by)
-        self.arbiter.write_history(
-            [history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)]
-        )
-        return {"outcome": "ok", "until_ms": until_ms or None, "message": sentence}
-
-    def tell_history(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """The last moves, refusals and orders of a cluster, newest first."""
-        fields = Payload("history", payload)
-        limit = fields.whole("limit", 1, MOST_LINES, USUAL_LINES)
-        # The state first: a line that waits there now may be in the history by then, not neither.
-        snapshot = load_cluster(self.arbiter.store, fields)
-        try:
-            lines = _with_waiting(self.reader.read_history(snapshot.cluster_id, limit), snapshot)[
-                :limit
-            ]
-        except StoreError as error:
-            raise RefusedError(f"the history cannot be read: {error}") from error
-        newest = (f"{format_time(line.at_ms)}: {line.message}" for line in lines)
-        return {
-            "outcome": "ok",
-            "cluster": snapshot.cluster_id,
-            "entries": [
-                {
-                    "at": format_timestamp(line.at_ms),
-                    "resource": line.resource,
-                    "term": line.term,
-                    "kind": line.kind,
-                    "rule": line.rule,
-                    "facts": line.facts.to_json(),
-                    "message": line.message,
-                }
-                for line in lines
-            ],
-            "message": next(newest, f"{snapshot.cluster_id} has no history yet"),
-        }
-
-    def plan(self, payload: Mapping[str, Any]) -> dict[str, Any]:
-        """What would become of each address if this node failed now, and why not."""
-        fields = Payload("plan", payload)
-        name = fields.name("node", "the node that would fail")
-        cluster, snapshot = self._cluster(fields)
-        node = find_node(snapshot, name)
-        addresses = [_planned(served, node) for served in cluster.addresses]
-        return {
-            "outcome": "ok",
-            "cluster": snapshot.cluster_id,
-            "node": node.name,
-            "addresses": addresses,
-            "message": "; ".join(f"{planned['message']}" for planned in addresses),
-        }
-
-
-def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
-    case, outlook, address = served.context, served.readiness, served.context.address
-    it, holder = history.describe_address(address), case.node_name(address.holder)
-    answer = {
-        "resource": address.resource,
-        "address": address.ip,
-        "from": holder if address.holder else None,
-    }
-    if case.holder is not failed:
-        sentence = f"if {failed.name} fails now, {it} stays with {holder}"
-        if address.holder:
-            keeps = f"whether Pacemaker keeps {address.resource} running there"
-            sentence += f"; {keeps} without {failed.name} is not checked"
-        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
-        return {**answer, **nothing, "message": sentence}
-    decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
-    to = decision.holder if isinstance(decision, Grant) else None
-    # Where another standby is fit, what speaks against the others is not the reason.
-    unfit = sorted(
-        outlook.node_reasons, key=lambda instance: instance not in outlook.blocking_nodes
-    )
-    why_not = [
-        *([f"{case.state.cluster_id} is paused"] if case.is_paused else []),
-        *filter(None, [outlook.reason, served.outage and served.outage.reason]),
-        *(f"{case.node_name(instance)} {outlook.node_reasons[instance]}" for instance in unfit),
-    ]
-    # First what comes of it, for whoever reads no further. A move under way goes on first.
-    nobody = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.message
-    but = (
-        f", but {case.node_name(to)} {outlook.node_reasons[to]}"
-        if to and to in outlook.node_reasons
-        else ""
-    )
-    comes = f"{it} moves to {case.node_name(to)}{but}" if to else nobody
-    return {
-        **answer,
-        "to": case.node_name(to) if to else None,
-        "rule": decision.rule,
-        "pacemaker": dict(outlook.next_nodes),
-        "reasons": why_not,
-        "message": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
-    }
-
-
-def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: ClusterState) -> list[HistoryEntry]:
-    """The history, newest first, with the lines that wait in the state to get there."""
-    known = {(line.version, line.at_ms) for line in told}
-    waiting = [line for line in snapshot.outbox if (line.version, line.at_ms) not in known]
-    return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
-
-
-def _started(case: RuleContext, said: Mapping[str, str]) -> str:
-    """What the nodes say that Pacemaker would do; `said` has the next node by who says it."""
-    resource, names = case.address.resource, set(said.values())
-    if not names:
-        return f"no node has said where Pacemaker starts {resource}; taking every node that could"
-    if len(names) > 1:
-        words = (f"{who} says {name or 'nowhere'}" for who, name in sorted(said.items()))
-        return f"the nodes differ on where Pacemaker starts {resource} ({', '.join(words)})"
-    name = min(names)
-    return f"Pacemaker starts {resource} {f'on {name}' if name else 'nowhere'}"
-
-
-def _decision_after_the_death_of(
-    failed: Node, case: RuleContext, next_names: Collection[str]
-) -> Decision:
-    """What the rules say once the holder's time to answer is over.
-
-    Pacemaker decides where it starts the resource: the nodes that it is said to start it on claim,
-    or every node that could, where nobody has said.
-    """
-    at_ms = case.now_ms + case.policy.challenge_timeout_ms
-    claimed = replace(case, state=_claimed(failed, case, next_names, at_ms), now_ms=at_ms)
-    if claimed.best_claimant:
-        at_ms = case.now_ms + claimed.allowed_silence_ms(claimed.best_claimant)
-    resource = case.address.resource
-    return decide(_claimed(failed, case, next_names, at_ms), resource, case.policy, at_ms)
-
-
-def _claimed(
-    failed: Node, case: RuleContext, next_names: Collection[str], at_ms: int
-) -> ClusterState:
-    """The cluster as it will be when the next node claims and the failed node has been silent."""
-    nodes = dict(case.state.nodes)
-    for node in readiness.list_standby_nodes(case):
-        report, is_unable = (
-            node.report,
-            case.cannot_take_over_reason(node) or readiness.cannot_run_reason(case, node),
-        )
-        is_next = node.name in next_names if next_names else not is_unable
-        if report is None or not is_next or readiness.unreachable_reason(case, node):
-            continue
-        claim = replace(
-            report,
-            received_at_ms=at_ms,
-            delay_ms=0,
-            next_report_within_ms=case.policy.fast_report_ms,
-            members=tuple(name for name in report.members if name != failed.name),
-            suspects={failed.name: at_ms - case.now_ms},
-            resources={**report.resources, case.address.resource: ResourceState("starting", 0)},
-            awaiting=(case.address.resource,),
-        )
-        nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=case.now_ms)
-    return replace(case.state, nodes=nodes)
-
-
-# `list` and `status`: the problems of every cluster, and all that is known of one.
-
 STATES = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
 """A cluster's `state` by its severity. The state is `ok` only if there is no problem at all."""
 
+ASKING_MS = 12_000
+"""No call to EC2 begins later than this after the request came: with the longest one the answer is
+still there before the function's time is over."""
 
-def format_fleet(fleet: FleetHealth, limit: int) -> dict[str, Any]:
-    """The answer to `list`."""
+MOST_CALLS = 1_000
+Check = tuple[str, bool, str]
+"""Its name, whether it holds, and a sentence."""
+
+
+def list_clusters(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """The problems of every cluster, the worst first."""
+    limit = fields.whole("limit", 1, MOST_CLUSTERS, USUAL_CLUSTERS)
+    fields.complete()
+    fleet = deps.checker.check_fleet(deps.fleet)
     worst, total = next(iter(fleet.clusters), None), len(fleet.clusters) + fleet.unread_count
     counts = {SEVERITY_LABELS[severity]: count for severity, count in fleet.counts.items()}
     counts["not read in time"] = fleet.unread_count
@@ -301,8 +67,9 @@ def format_fleet(fleet: FleetHealth, limit: int) -> dict[str, Any]:
     }
 
 
-def format_status(cluster: ClusterHealth, snapshot: ClusterState) -> dict[str, Any]:
-    """The answer to `status`."""
+def get_status(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Return the problems, the floating IPs and the nodes of one cluster."""
+    cluster, snapshot = _check_cluster(deps, fields)
     whole, cases = format_summary(cluster), [each.context for each in cluster.addresses]
     nodes = sorted(snapshot.verified_nodes.values(), key=lambda node: node.name) if cases else ()
     is_paused = whole["paused_until"] is not None
@@ -315,6 +82,90 @@ def format_status(cluster: ClusterHealth, snapshot: ClusterState) -> dict[str, A
         "nodes": [_format_node(cases[0], node) for node in nodes],
         "message": cluster.message,
     }
+
+
+def get_history(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """The last moves, refusals and orders of a cluster, newest first."""
+    limit = fields.whole("limit", 1, MOST_LINES, USUAL_LINES)
+    # The state first: a line that waits there now may be in the history by then, not neither.
+    snapshot = load_cluster(deps.arbiter.store, fields)
+    try:
+        lines = _with_waiting(deps.fleet.read_history(snapshot.cluster_id, limit), snapshot)[:limit]
+    except StoreError as error:
+        raise RefusedError(f"the history cannot be read: {error}") from error
+    newest = (f"{format_time(line.at_ms)}: {line.message}" for line in lines)
+    return {
+        "outcome": "ok",
+        "cluster": snapshot.cluster_id,
+        "entries": [
+            {
+                "at": format_timestamp(line.at_ms),
+                "resource": line.resource,
+                "term": line.term,
+                "kind": line.kind,
+                "rule": line.rule,
+                "facts": line.facts.to_json(),
+                "message": line.message,
+            }
+            for line in lines
+        ],
+        "message": next(newest, f"{snapshot.cluster_id} has no history yet"),
+    }
+
+
+def plan_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """What would become of each address if this node failed now, and why not."""
+    name = fields.name("node", "the node that would fail")
+    cluster, snapshot = _check_cluster(deps, fields)
+    node = find_node(snapshot, name)
+    addresses = [_planned(served, node) for served in cluster.addresses]
+    return {
+        "outcome": "ok",
+        "cluster": snapshot.cluster_id,
+        "node": node.name,
+        "addresses": addresses,
+        "message": "; ".join(f"{planned['message']}" for planned in addresses),
+    }
+
+
+def run_doctor(deps: Dependencies, fields: Payload) -> dict[str, Any]:
+    """Return the problems of one cluster, based on a new check of EC2.
+
+    If EC2 does not respond, the reconciler's last findings are used instead.
+    """
+    snapshot = load_cluster(deps.arbiter.store, fields)
+    seen = deps.fleet.read_last_check(snapshot.cluster_id)
+    judge, ec2 = deps.checker, deps.ec2
+    until_ms = judge.clock() + ASKING_MS
+    asking = DryRunBudget(ec2, MOST_CALLS, lambda: judge.clock() <= until_ms)
+    found, routes = TagScan(), list[tuple[str, bool]]()
+    try:
+        found = ec2.scan_tags()
+        seen = _looked(judge, snapshot, found, asking, seen)
+        if not asking.error_code:
+            routes = list(ec2.check_reachability(snapshot.cluster_id))
+    except Ec2Error as error:
+        asking.error_code = error.code
+    cluster = judge.check_cluster(snapshot, seen)
+    checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
+    checks += _to_tag(snapshot, seen)
+    if asking.error_code:
+        checks.append(("ec2", False, f"EC2 did not answer all questions: {asking.error_code}."))
+    checks += [("routes", fine, sentence) for sentence, fine in routes]
+    checks += _fine(cluster, snapshot, found, was_asked=not asking.error_code)
+    wrong = [sentence for _, ok, sentence in checks if not ok]
+    return {
+        "outcome": "problems" if wrong else "ok",
+        **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
+        "checks": [{"check": name, "ok": ok, "message": text} for name, ok, text in checks],
+        "message": " ".join(wrong) or cluster.message,
+    }
+
+
+def _check_cluster(deps: Dependencies, fields: Payload) -> tuple[ClusterHealth, ClusterState]:
+    """Return the health and the state of the cluster that a request names."""
+    state = load_cluster(deps.arbiter.store, fields)
+    return deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id)), state
 
 
 def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
@@ -390,45 +241,110 @@ def _format_node(case: RuleContext, node: Node) -> dict[str, Any]:
     }
 
 
-# `doctor`: the list of problems after a fresh look at EC2, and what was found to be fine.
-
-ASKING_MS = 12_000
-"""No call to EC2 begins later than this after the request came: with the longest one the answer is
-still there before the function's time is over."""
-MOST_CALLS = 1_000
-
-Check = tuple[str, bool, str]
-"""Its name, whether it holds, and a sentence."""
+def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: ClusterState) -> list[HistoryEntry]:
+    """The history, newest first, with the lines that wait in the state to get there."""
+    known = {(line.version, line.at_ms) for line in told}
+    waiting = [line for line in snapshot.outbox if (line.version, line.at_ms) not in known]
+    return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
 
 
-def run_doctor(
-    judge: HealthChecker, ec2: Ec2Reader, snapshot: ClusterState, seen: CheckResult
-) -> dict[str, Any]:
-    """The answer; where EC2 does not tell, its word to the per-minute check stands."""
-    until_ms = judge.clock() + ASKING_MS
-    asking = DryRunBudget(ec2, MOST_CALLS, lambda: judge.clock() <= until_ms)
-    found, routes = TagScan(), list[tuple[str, bool]]()
-    try:
-        found = ec2.scan_tags()
-        seen = _looked(judge, snapshot, found, asking, seen)
-        if not asking.error_code:
-            routes = list(ec2.check_reachability(snapshot.cluster_id))
-    except Ec2Error as error:
-        asking.error_code = error.code
-    cluster = judge.check_cluster(snapshot, seen)
-    checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
-    checks += _to_tag(snapshot, seen)
-    if asking.error_code:
-        checks.append(("ec2", False, f"EC2 did not answer all questions: {asking.error_code}."))
-    checks += [("routes", fine, sentence) for sentence, fine in routes]
-    checks += _fine(cluster, snapshot, found, was_asked=not asking.error_code)
-    wrong = [sentence for _, ok, sentence in checks if not ok]
-    return {
-        "outcome": "problems" if wrong else "ok",
-        **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
-        "checks": [{"check": name, "ok": ok, "message": text} for name, ok, text in checks],
-        "message": " ".join(wrong) or cluster.message,
+def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
+    case, outlook, address = served.context, served.readiness, served.context.address
+    it, holder = history.describe_address(address), case.node_name(address.holder)
+    answer = {
+        "resource": address.resource,
+        "address": address.ip,
+        "from": holder if address.holder else None,
     }
+    if case.holder is not failed:
+        sentence = f"if {failed.name} fails now, {it} stays with {holder}"
+        if address.holder:
+            keeps = f"whether Pacemaker keeps {address.resource} running there"
+            sentence += f"; {keeps} without {failed.name} is not checked"
+        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
+        return {**answer, **nothing, "message": sentence}
+    decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
+    to = decision.holder if isinstance(decision, Grant) else None
+    # Where another standby is fit, what speaks against the others is not the reason.
+    unfit = sorted(
+        outlook.node_reasons, key=lambda instance: instance not in outlook.blocking_nodes
+    )
+    why_not = [
+        *([f"{case.state.cluster_id} is paused"] if case.is_paused else []),
+        *filter(None, [outlook.reason, served.outage and served.outage.reason]),
+        *(f"{case.node_name(instance)} {outlook.node_reasons[instance]}" for instance in unfit),
+    ]
+    # First what comes of it, for whoever reads no further. A move under way goes on first.
+    nobody = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.message
+    but = (
+        f", but {case.node_name(to)} {outlook.node_reasons[to]}"
+        if to and to in outlook.node_reasons
+        else ""
+    )
+    comes = f"{it} moves to {case.node_name(to)}{but}" if to else nobody
+    return {
+        **answer,
+        "to": case.node_name(to) if to else None,
+        "rule": decision.rule,
+        "pacemaker": dict(outlook.next_nodes),
+        "reasons": why_not,
+        "message": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
+    }
+
+
+def _started(case: RuleContext, said: Mapping[str, str]) -> str:
+    """What the nodes say that Pacemaker would do; `said` has the next node by who says it."""
+    resource, names = case.address.resource, set(said.values())
+    if not names:
+        return f"no node has said where Pacemaker starts {resource}; taking every node that could"
+    if len(names) > 1:
+        words = (f"{who} says {name or 'nowhere'}" for who, name in sorted(said.items()))
+        return f"the nodes differ on where Pacemaker starts {resource} ({', '.join(words)})"
+    name = min(names)
+    return f"Pacemaker starts {resource} {f'on {name}' if name else 'nowhere'}"
+
+
+def _decision_after_the_death_of(
+    failed: Node, case: RuleContext, next_names: Collection[str]
+) -> Decision:
+    """What the rules say once the holder's time to answer is over.
+
+    Pacemaker decides where it starts the resource: the nodes that it is said to start it on claim,
+    or every node that could, where nobody has said.
+    """
+    at_ms = case.now_ms + case.policy.challenge_timeout_ms
+    claimed = replace(case, state=_claimed(failed, case, next_names, at_ms), now_ms=at_ms)
+    if claimed.best_claimant:
+        at_ms = case.now_ms + claimed.allowed_silence_ms(claimed.best_claimant)
+    resource = case.address.resource
+    return decide(_claimed(failed, case, next_names, at_ms), resource, case.policy, at_ms)
+
+
+def _claimed(
+    failed: Node, case: RuleContext, next_names: Collection[str], at_ms: int
+) -> ClusterState:
+    """The cluster as it will be when the next node claims and the failed node has been silent."""
+    nodes = dict(case.state.nodes)
+    for node in readiness.list_standby_nodes(case):
+        report, is_unable = (
+            node.report,
+            case.cannot_take_over_reason(node) or readiness.cannot_run_reason(case, node),
+        )
+        is_next = node.name in next_names if next_names else not is_unable
+        if report is None or not is_next or readiness.unreachable_reason(case, node):
+            continue
+        claim = replace(
+            report,
+            received_at_ms=at_ms,
+            delay_ms=0,
+            next_report_within_ms=case.policy.fast_report_ms,
+            members=tuple(name for name in report.members if name != failed.name),
+            suspects={failed.name: at_ms - case.now_ms},
+            resources={**report.resources, case.address.resource: ResourceState("starting", 0)},
+            awaiting=(case.address.resource,),
+        )
+        nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=case.now_ms)
+    return replace(case.state, nodes=nodes)
 
 
 def _looked(

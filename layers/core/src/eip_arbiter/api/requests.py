@@ -1,16 +1,20 @@
-"""What every request of an operator goes through: it is whole, its cluster is known, or refused."""
+"""What all API actions share: their dependencies, payload validation, lookups and refusals."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any
+from typing import Any, Protocol
 
 from eip_contract.validation import NAME_PATTERN, TEXT_PATTERN, format_untrusted
 
+from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import Address, ClusterState, Node
+from eip_arbiter.health.models import Ec2Reader
+from eip_arbiter.health.problems import FleetReader, HealthChecker
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError
 from eip_arbiter.text import quote_untrusted, sanitize
 
@@ -22,7 +26,6 @@ DASHBOARDS_OWN = "widgetContext"
 """CloudWatch adds this field when a button of the dashboard calls the function.
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_about.html
 """
-
 
 TRIES = 8
 """How often a verb is carried out from its beginning while other writes come first.
@@ -66,16 +69,53 @@ class ConflictError(RefusedError):
     """Somebody else's write came first, so nothing was done; asked again, the verb reads anew."""
 
 
+class FleetStore(FleetReader, Protocol):
+    """The reads and writes of the table that the API needs in addition to the arbiter's store."""
+
+    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """Store when each silence ends, by problem key. A time of 0 ends the silence."""
+
+
+@dataclass(frozen=True)
+class Dependencies:
+    """The services that the actions use.
+
+    Attributes:
+        arbiter: Reads and changes the state of a cluster.
+        fleet: Reads the history and the reconciler's results, and saves silences.
+        ec2: Reads the tags and runs the dry runs for `doctor`.
+        cli_options: The options that select this stack in a suggested CLI command.
+        sleep: Waits for a number of seconds between two polls of a failover request.
+    """
+
+    arbiter: Arbiter
+    fleet: FleetStore
+    ec2: Ec2Reader
+    cli_options: str = ""
+    sleep: Callable[[float], None] = time.sleep
+
+    @property
+    def checker(self) -> HealthChecker:
+        """Return a health checker with the arbiter's policy and clock."""
+        return HealthChecker(self.arbiter.policy, self.arbiter.clock, self.cli_options)
+
+
 @dataclass
 class Payload:
     """The fields of a request for one verb. All that is wrong is collected, and said at once.
 
     A field is known once it was read, so no list of them can differ from what the verb reads. An
     unknown one is refused: a mistyped `dry_run` must not move an address.
+
+    Attributes:
+        verb: The name of the action.
+        payload: The event with which the function was invoked.
+        invocation_id: Lambda's ID of the invocation, which is the default ID of a failover request.
     """
 
     verb: str
     payload: Mapping[str, Any]
+    invocation_id: str
     _known: set[str] = field(default_factory=lambda: {"action"})
     _wrong: list[str] = field(default_factory=list)
 
