@@ -655,7 +655,8 @@ Resources:
       AlarmDescription: !Sub
         - >-
           An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
-          not affected. The log line "was not sent" has the whole event, and the history has every move.
+          not affected. The log line "Notification was not sent" has the whole event, and the
+          history has every move.
           Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-lost
@@ -936,7 +937,7 @@ Resources:
               ]}},
             {"type": "log", "x": 0, "y": 21, "width": 24, "height": 9, "properties": {
               "title": "Decisions: what, why, which rule and term", "region": "${AWS::Region}", "view": "table",
-              "query": "SOURCE '${ArbitrationLogs}' | SOURCE '${ApiLogs}' | SOURCE '${ReconcilerLogs}' | filter ispresent(rule) or level = 'ERROR' or record.status in ['timeout', 'error', 'failure'] | fields @timestamp, cluster, rule, term, coalesce(message, type) as what, record.status | sort @timestamp desc | limit 50"}}
+              "query": "SOURCE '${ArbitrationLogs}' | SOURCE '${ApiLogs}' | SOURCE '${ReconcilerLogs}' | filter ispresent(rule) or level = 'ERROR' or record.status in ['timeout', 'error', 'failure'] | fields @timestamp, cluster, rule, term, coalesce(message, type) as event, coalesce(details, error, record.status) as explanation, address, coalesce(node, active_node) as node_name | sort @timestamp desc | limit 50"}}
           ]
         }
 

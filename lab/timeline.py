@@ -152,7 +152,7 @@ class Timeline:
         self.cold_starts += invocation.cold
         for line in invocation.logs:
             data = line.data or {}
-            rule, text = str(data.get("rule", "")), str(data.get("message", ""))
+            rule = str(data.get("rule", ""))
             if not rule or data.get("level") not in ("INFO", "ERROR"):
                 continue
             step = data.get("step")
@@ -166,7 +166,7 @@ class Timeline:
             if not repeated:
                 at = time.monotonic() - (time.time() - _said_at(data, line.wall))
                 term = int(data.get("term", 0))
-                self.add(Happening(at, kind, "", text, rule, term))
+                self.add(Happening(at, kind, "", _describe_log_line(data), rule, term))
 
     def _on_entry(self, entry: Entry) -> None:
         if isinstance(entry, Move):
@@ -198,6 +198,13 @@ class Timeline:
         if self._colours:
             text = f"\033[{COLOURS[colour]}m{text}\033[0m"
         print(text, flush=True)
+
+
+def _describe_log_line(data: dict[str, Any]) -> str:
+    """Return a rule's explanation, or else the fixed message with its node and details."""
+    if "resource" in data and "details" in data and data.get("step") != "settled":
+        return str(data["details"])
+    return ": ".join(str(data[key]) for key in ("message", "node", "details") if key in data)
 
 
 def _said_at(data: dict[str, Any], collected: float) -> float:

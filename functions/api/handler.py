@@ -14,15 +14,17 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)
+logger = app.telemetry.logger
 dependencies = Dependencies(
     arbiter=app.create_arbiter(),
     fleet=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     ec2=build_ec2(app.settings, app.ec2),
     cli_options=app.settings.cli_options,
 )
-handler = ApiHandler(dependencies, app.telemetry.refused)
+handler = ApiHandler(dependencies)
 
 
+@logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any]:
     """Run one request and return its response."""
     return handler(event, context)

@@ -16,9 +16,11 @@ from eip_arbiter.aws.codec import encode_state_response
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)
+logger = app.telemetry.logger
 handler = ArbitrationHandler(app.create_arbiter(), encode_state_response)
 
 
+@logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any] | None:
     """Handle one EventBridge event or one request to the function URL."""
     return handler(event, context)

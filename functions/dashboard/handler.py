@@ -15,14 +15,17 @@ from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)
+logger = app.telemetry.logger
 dashboard = Dashboard(
     reader=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     zones=ZoneCache(boto3.client("ec2", config=EC2_DASHBOARD_CONFIG)),
     checker=HealthChecker(app.settings.policy, now_ms, app.settings.cli_options),
+    telemetry=app.telemetry,
     api_arn=os.environ["API_FUNCTION_ARN"],
 )
 
 
+@logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> str:
     """Return the widget's HTML. This changes nothing; the buttons call the API function."""
     return dashboard.render(event if isinstance(event, dict) else {}, context.invoked_function_arn)

@@ -14,6 +14,7 @@ from eip_arbiter.ports import LambdaContext
 from eip_arbiter.reconciler.loop import Reconciler
 
 app = App(os.environ, boto3.client)
+logger = app.telemetry.logger
 ec2 = boto3.client("ec2", config=EC2_RECONCILER_CONFIG)
 reconciler = Reconciler(
     arbiter=app.create_arbiter(),
@@ -24,6 +25,7 @@ reconciler = Reconciler(
 )
 
 
+@logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, int]:
     """Check every cluster once."""
     return reconciler(event, context)

@@ -106,6 +106,7 @@ def board(aws: EmbeddedAws, local: Local) -> Dashboard:
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
         zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
+        telemetry=local.told,
         api_arn=environment["API_FUNCTION_ARN"],
     )
 

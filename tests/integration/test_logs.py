@@ -90,3 +90,41 @@ def test_a_time_out_is_found_though_it_has_no_level(where: str) -> None:
     assert finds(query, TIMED_OUT)
     assert finds(query, KILLED)
     assert not finds(query, WELL)
+
+
+def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
+    aws: EmbeddedAws, cluster: Cluster
+) -> None:
+    cluster.settle_on_n1()
+    cluster.say(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
+    claim = cluster.claims("n2", lost=())
+    moved = cluster.say(claim)
+    # Each function runs twice, so that a request ID left over from an earlier invocation shows.
+    expected = [
+        (moved, "Address granted", "arbitration/arbiter.py"),
+        (moved, "Move confirmed", "arbitration/arbiter.py"),
+        (cluster.say(replace(claim, incarnation=0)), "Report rejected", "arbitration/handler.py"),
+    ]
+    aws.faults.set("error", principal="Dashboard", service="dynamodb")
+    aws.faults.set("error", principal="Reconciler", service="ec2")
+    for _ in range(2):
+        expected += [
+            (aws.invoke("Api", {}), "Request refused", "api/handler.py"),
+            (aws.invoke("Dashboard", {}), "Table read failed", "dashboard/pages.py"),
+            (aws.invoke("Reconciler", {}), "Tag scan failed", "reconciler/loop.py"),
+        ]
+
+    for invocation, message, module in expected:
+        logged = lines(invocation)
+        assert {line["function_request_id"] for line in logged} == {invocation.request_id}
+        (line,) = [line for line in logged if line["message"] == message]
+        function, number = line["location"].split(":")
+        source = (ROOT / "layers/core/src/eip_arbiter" / module).read_text().splitlines()
+        assert "telemetry." in source[int(number) - 1]
+        assert any(f"def {function}(" in text for text in source)
+
+    (granted,) = [line for line in lines(moved) if line["message"] == "Address granted"]
+    fields = ("cluster", "resource", "address", "active_node", "term", "rule", "step")
+    values = [granted[name] for name in fields]
+    assert values == [cluster.id, "eip", cluster.public_ip, "n2", 2, "R061", "grant"]
+    assert "n2" in granted["details"]

@@ -14,6 +14,7 @@ from typing import Any
 
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, from_attribute, read_plain_status
+from support.fake_telemetry import format_log_line
 from support.lambda_context import FakeLambdaContext
 
 from simulation import lambda_events, versions
@@ -64,26 +65,25 @@ class Telemetry:
     def __init__(self, tell: Callable[[str], None], record_rule: Callable[[str], None]) -> None:
         self._tell, self._record_rule = tell, record_rule
 
-    def decided(self, rule: str, sentence: str, **_: Any) -> None:
-        """Told."""
+    def info(self, message: str, **fields: Any) -> None:
+        """Record the rule for the digest, and add the line to the timeline."""
+        rule = fields.get("rule") or ""
         self._record_rule(rule)
-        self._tell(f"arbiter: {rule}: {sentence}")
+        self._tell(f"arbiter: {rule}: {format_log_line(message, fields)}")
 
-    def kept(self, rule: str, sentence: str, **_: Any) -> None:
-        """Told."""
-        self._record_rule(rule)
-        self._tell(f"arbiter: {rule}: {sentence}")
+    def warning(self, message: str, **fields: Any) -> None:
+        """Ignore a refused request, because the timeline shows the operator's response."""
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
         """Not counted."""
 
-    def rejected(self, reason: str, sentence: str, **_: Any) -> None:
-        """Told."""
-        self._tell(f"arbiter: rejected, {reason}: {sentence}")
+    def rejected(self, reason: str, details: str, **_: Any) -> None:
+        """Add the rejection to the timeline."""
+        self._tell(f"arbiter: rejected, {reason}: {details}")
 
-    def failed(self, sentence: str, **_: Any) -> None:
-        """Told."""
-        self._tell(f"arbiter: FAILED: {sentence}")
+    def error(self, message: str, **fields: Any) -> None:
+        """Add the failure to the timeline."""
+        self._tell(f"arbiter: FAILED: {format_log_line(message, fields)}")
 
 
 class Region:
@@ -165,7 +165,7 @@ class Region:
             Preflight(self),
             sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
         )
-        handler = ApiHandler(dependencies, log_refusal=lambda _message: None)
+        handler = ApiHandler(dependencies)
 
         def handle() -> dict[str, Any]:
             response = handler(payload, self._context(request_id))

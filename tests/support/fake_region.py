@@ -29,8 +29,8 @@ from simulation.memory_store import MemoryStore
 
 from support import builders
 from support.fake_notifier import Silent
+from support.fake_telemetry import Told
 from support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
-from support.local_arbiter import Told
 
 ROOT = Path(__file__).parents[2]
 SCHEMA = json.loads((ROOT / "events" / "node-report.schema.json").read_text())
@@ -152,7 +152,7 @@ class Region:
     def operate(self, payload: Any) -> Any:
         """As an operator would invoke it."""
         dependencies = Dependencies(self.arbiter, fleet=self, ec2=self.ec2)
-        return ApiHandler(dependencies, lambda _message: None)(payload, CONTEXT)
+        return ApiHandler(dependencies)(payload, CONTEXT)
 
     def list_cluster_ids(self) -> frozenset[str]:
         """As the verb `list` asks for them."""

@@ -65,8 +65,11 @@ def rules(invocation: Invocation) -> list[str]:
 
 
 def messages(invocation: Invocation) -> str:
-    """What an invocation's log lines say, for people."""
-    return "\n".join(str(line["message"]) for line in lines(invocation))
+    """Return the message, details and error of each log line of an invocation."""
+    keys = ("message", "details", "error")
+    return "\n".join(
+        ": ".join(line[key] for key in keys if key in line) for line in lines(invocation)
+    )
 
 
 def lines(invocation: Invocation, level: str = "*") -> list[Item]:

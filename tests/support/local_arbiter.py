@@ -10,7 +10,7 @@ import json
 import re
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, Self
 
 import boto3
@@ -29,40 +29,12 @@ from eip_contract.report import NodeReport
 from lab.embedded.cloud import EmbeddedAws
 from support.cluster_driver import Cluster
 from support.fake_notifier import Silent
+from support.fake_telemetry import Told
 from support.lambda_context import FakeLambdaContext
 
 
 class CrashedHere(Exception):
     """The process ended right after an AWS call."""
-
-
-@dataclass
-class Told:
-    """A telemetry that keeps what it is told: `(kind, rule or metric or reason, sentence)`."""
-
-    said: list[tuple[str, str, str]] = field(default_factory=list)
-
-    def decided(self, rule: str, sentence: str, **_fields: Any) -> None:
-        self.said.append(("decided", rule, sentence))
-
-    def kept(self, rule: str, sentence: str, **_fields: Any) -> None:
-        self.said.append(("kept", rule, sentence))
-
-    def count(self, metric: str, cluster_id: str, value: float = 1) -> None:  # noqa: ARG002
-        self.said.append(("count", metric, cluster_id))
-
-    def rejected(self, reason: str, sentence: str, **_fields: Any) -> None:
-        self.said.append(("rejected", reason, sentence))
-
-    def failed(self, sentence: str, **_fields: Any) -> None:
-        self.said.append(("failed", "", sentence))
-
-    def of(self, kind: str) -> list[str]:
-        """The rules, metrics or reasons of one kind, in order."""
-        return [what for said, what, _ in self.said if said == kind]
-
-    def __str__(self) -> str:
-        return "\n".join(" ".join(entry) for entry in self.said)
 
 
 class Calls:

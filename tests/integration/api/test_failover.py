@@ -84,7 +84,9 @@ def test_refuses_what_there_is_not(
     invocation = cluster.aws.invoke("Api", request)
     expected = why.format(ip=cluster.public_ip, cluster=cluster.id)
     assert refused(invocation.result) == expected
-    assert [line["message"] for line in lines(invocation, "WARNING")] == [expected]
+    assert [(line["message"], line["error"]) for line in lines(invocation, "WARNING")] == [
+        ("Request refused", expected)
+    ]
     assert cluster.item() == before
     assert cluster.moves(since) == []
 

@@ -17,7 +17,7 @@ def test_nothing_moves_while_paused_and_resume_decides_at_once(cluster: Cluster)
     held_back = cluster.say(cluster.keeps_claiming("n2", lost=()))
     assert rules(held_back) == ["R010"]
     (line,) = lines(held_back)
-    assert "R061: n2 gets" in line["message"]
+    assert "R061: n2 gets" in line["details"]
     assert cluster.world.holder() == "n1"
     assert cluster.operate("resume")["outcome"] == "resumed"
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

@@ -45,7 +45,7 @@ def test_ec2_asks_for_a_longer_pause_than_there_is_and_the_move_is_told_as_faile
     local.hear(claim)
     assert time.monotonic() - began < 5
     assert local.told.of("count") == ["MoveFailed"]
-    assert "was not moved" in str(local.told)
+    assert "Move failed; will retry" in str(local.told)
 
 
 @pytest.mark.long
@@ -70,7 +70,8 @@ def test_ec2_is_silent_and_the_function_lives_to_say_that_nothing_was_moved(
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
     heard = cluster.say(cluster.claims("n2", lost=()))
     assert heard.error is None
-    assert "was not moved under term 2: ReadTimeoutError" in messages(heard)
+    assert "Move failed; will retry: ReadTimeoutError" in messages(heard)
+    assert [line["term"] for line in lines(heard, "ERROR")] == [2]
 
 
 def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told(
@@ -132,7 +133,8 @@ def test_a_move_that_ec2_refuses_is_told_counted_and_left_for_later(
     assert granted.error is None
     assert rules(granted) == ["R061"]
     (line,) = lines(granted, "ERROR")
-    assert "was not moved under term 2: UnauthorizedOperation" in line["message"]
+    assert line["message"] == "Move failed; will retry"
+    assert line["error"].startswith("UnauthorizedOperation")
     assert (line["cluster"], line["term"], line["phase"]) == (cluster.id, 2, "moving")
     assert metrics(granted) == [("MoveFailed", "Cluster", cluster.id, 1)]
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)

@@ -109,7 +109,9 @@ class TestWhenTheBusIsAway:
         assert cluster.address.phase.value == "settled"
         assert told(bus, cluster) == []
         (line,) = lines(granted, "ERROR")
-        assert line["message"].startswith("'Address Moved' was not sent: ")
+        assert line["message"] == "Notification was not sent"
+        assert line["event_type"] == "Address Moved"
+        assert line["error"]
         assert line["event_detail"]["message"].endswith("moved from n1 to n2.")
         counted = [found for found in metrics(granted) if found[0] == "EventsLost"]
         assert counted == [

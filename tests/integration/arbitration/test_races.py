@@ -12,13 +12,14 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Committed
 from support.cluster_driver import Cluster
+from support.fake_telemetry import Told
 from support.invocations import rules
-from support.local_arbiter import Local, Told
+from support.local_arbiter import Local
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
-LOST = "not done, a newer report is there"
+LOST = "Decision superseded by a newer state"
 
 
 class AtOnce:
@@ -237,7 +238,7 @@ class TestAnOrderBetweenGrantAndSettlement:
         self, cluster: Cluster, local: Local
     ) -> None:
         assert self.moved_while(local, cluster, "move-ip", "n1")["outcome"] == "moved"
-        assert "overtaken" in str(local.told)
+        assert "Move superseded" in str(local.told)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
@@ -311,7 +312,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
             aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
 
         self.overtaken(local, cluster, then=nothing_is_told)
-        assert "was not looked for" in str(local.told)
+        assert "Address lookup failed" in str(local.told)
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         aws.faults.clear()
         local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)  # ends the order

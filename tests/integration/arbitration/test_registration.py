@@ -87,7 +87,7 @@ class TestAnElasticIpOfTheNodesOwn:
         local.settle_on_n1(cluster)
         own = self.given(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
-        assert f"; n2 would lose its own Elastic IP {own}" in str(local.told)
+        assert f"details=n2 would lose its own Elastic IP {own}" in str(local.told)
         status = local.operate({"action": "status", "cluster": cluster.id})
         assert [node["displaced_elastic_ips"] for node in status["nodes"]] == [[], [own]]
         item = aws.client("dynamodb", "looks").get_item(
@@ -258,7 +258,7 @@ def test_an_ec2_that_does_not_answer_changes_nothing_of_a_registered_node(
     local.hear(cluster.stands_by("n2", incarnation=2))
     after = cluster.snapshot.nodes[before.instance_id]
     assert replace(after, report=None) == replace(before, report=None)
-    assert "n2 stays registered as it was" in str(local.told)
+    assert f"keeping its registration cluster={cluster.id} node=n2" in str(local.told)
     fault.clear()
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=5)
     assert cluster.snapshot.nodes[before.instance_id].registered_incarnation == 2

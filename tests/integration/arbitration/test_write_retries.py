@@ -142,7 +142,7 @@ class TestNoReplyAtAll:
         aws.faults.set("slow", **on, seconds=0, times=1)
         aws.faults.set("throttle", **on)
         assert local.operate({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
-        assert "left to the next report" in str(local.told)
+        assert "will retry on the next report" in str(local.told)
         aws.faults.clear()
         local.hear(cluster.claims("n2", for_ms=4_000), after_seconds=1)
         assert cluster.world.holder() == "n2"
@@ -158,7 +158,7 @@ class TestAHistoryThatTakesNoLine:
         local.hear(claim)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert len(cluster.snapshot.outbox) == 1
-        assert "a line of history waits" in str(local.told)
+        assert "History write failed; will retry" in str(local.told)
         aws.faults.clear()
         local.forget()
         local.hear(cluster.runs("n2"), after_seconds=8.5)

@@ -140,5 +140,5 @@ def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
     with pytest.raises(KeyError):
         watched.look()
     assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
-    assert "0-broken was not checked" in str(watched.local.told)
+    assert "Cluster check failed cluster=0-broken" in str(watched.local.told)
     assert watched.heard.kinds == ["Problem Opened"], "of the other one"

@@ -113,8 +113,8 @@ class TestANode:
         )
         told = str(watched.local.told)
         watched.look(1)
-        assert told.count("EC2 describes n2 anew") == 1
-        assert str(watched.local.told).count("EC2 describes n2 anew") == 1
+        assert told.count("Node changed in EC2") == 1
+        assert str(watched.local.told).count("Node changed in EC2") == 1
 
     def test_that_would_lose_an_elastic_ip_of_its_own_is_told_of_until_it_is_gone(
         self, ec2: Any, watched: Watched

@@ -194,7 +194,7 @@ def test_a_role_that_cannot_be_assumed_keeps_no_elastic_ip_from_its_node(
     watch = watch_of(cluster, local)
     local.wait(60)
     assert watch.run()["clusters"] == 1
-    assert "no route can be compared with its tags: AccessDenied" in str(local.told)
+    assert "Tag scan failed for an address kind kind=route error=AccessDenied" in str(local.told)
 
 
 def test_of_addresses_that_ec2_does_not_tell_of_nothing_is_believed(

@@ -31,7 +31,7 @@ from simulation.memory_store import MemoryStore
 from support.builders import NOW, POLICY, node_report
 from support.fake_notifier import Silent
 from support.fake_region import CONTEXT, FakeEc2
-from support.local_arbiter import Told
+from support.fake_telemetry import Told
 from support.noise import VARIANTS, Noise, strip_text
 
 REQUEST_ID = "switchover-0"
@@ -70,7 +70,7 @@ class FakeStack:
         self.arbiter.on_report(report, self.now_ms)
 
     def invoke(self, _verb: str, payload: Mapping[str, Any]) -> Any:
-        handler = ApiHandler(self._dependencies, lambda _message: None)
+        handler = ApiHandler(self._dependencies)
         response = json.loads(json.dumps(handler(payload, CONTEXT)))
         self.exchanges.append((payload, strip_text(response)))
         return self._noise.replace_in_json(response) if self._noise else response

@@ -253,22 +253,27 @@ def _recorded(snapshot: ClusterState, address: Address) -> Association | None:
 
 
 class Telemetry(Protocol):
-    """Where a decision leaves its sentence. `fields` are flat, for machines."""
+    """The log and the metrics.
 
-    def decided(self, rule: str, sentence: str, **fields: Any) -> None:
-        """A decision that changed something, or refused something for the first time."""
+    A `message` is always a string literal, so that operators can search for it. Everything that
+    varies goes in `fields`, such as `cluster`, `resource`, `address`, `active_node`, `term`,
+    `rule`, `error`, and `details` for a rule's explanation.
+    """
 
-    def kept(self, rule: str, sentence: str, **fields: Any) -> None:
-        """A decision that changed nothing although something is going on."""
+    def info(self, message: str, **fields: Any) -> None:
+        """Log a decision or a change. A steady-state heartbeat must not log anything."""
+
+    def warning(self, message: str, **fields: Any) -> None:
+        """Log a request that was refused."""
+
+    def error(self, message: str, **fields: Any) -> None:
+        """Log a failure that an operator has to investigate if it persists."""
+
+    def rejected(self, reason: str, details: str, **fields: Any) -> None:
+        """Log and count a report or an event that was rejected and changed no state."""
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
-        """Adds to a metric of the cluster."""
-
-    def rejected(self, reason: str, sentence: str, **fields: Any) -> None:
-        """An input that changed no state."""
-
-    def failed(self, sentence: str, **fields: Any) -> None:
-        """Something that a person has to look at if it stays."""
+        """Add to a metric of the cluster."""
 
 
 # The port that moves addresses: `arbitrate` calls it, and `aws` has each kind behind it.

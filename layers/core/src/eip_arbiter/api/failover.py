@@ -84,7 +84,12 @@ def request_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
                 f"order {order_id} may or may not have been accepted ({error}); ask again with "
                 f"request_id {order_id}, which does it once at the most, or ask `status`"
             )
-            deps.arbiter.telemetry.failed(sentence, cluster=case.state.cluster_id)
+            deps.arbiter.telemetry.error(
+                "Failover request outcome is unknown",
+                cluster=case.state.cluster_id,
+                request=order_id,
+                error=str(error),
+            )
             return {**wish.answer("unknown", sentence), "request": order_id}
         case = RuleContext(after, case.address, case.policy, case.now_ms)
     elif wish.dry_run:

@@ -52,18 +52,16 @@ class ApiHandler:
 
     Attributes:
         dependencies: The services that the actions use.
-        log_refusal: Logs the message of a refused request.
     """
 
     dependencies: Dependencies
-    log_refusal: Callable[[str], None]
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any]:
         """Run one request and return its response. A refused request changes nothing."""
         try:
             return dispatch(self.dependencies, event, context)
         except RefusedError as refused:
-            self.log_refusal(str(refused))
+            self.dependencies.arbiter.telemetry.warning("Request refused", error=str(refused))
             return refused.to_json()
 
 
@@ -89,5 +87,5 @@ def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str
         if action.is_read_only:
             raise RefusedError(f"the table cannot be read: {error}") from error
         message = f"{name} may or may not have been done ({error}); `status` and `history` tell"
-        arbiter.telemetry.failed(message)
+        arbiter.telemetry.error("Request outcome is unknown", action=name, error=str(error))
         return {"outcome": "unknown", "message": message}

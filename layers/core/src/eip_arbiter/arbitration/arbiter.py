@@ -3,8 +3,8 @@
 The caller passes a cluster state that it has just read or written. Each address is decided once per
 call. A write conflict ends the work on that address, because the winner decides on the newer state.
 
-A failed move is not raised: it stays in the phase `moving` until a later report resumes it. A failed
-history write is not raised either: the entry stays in the state's outbox until a write succeeds.
+A failed move is not raised: it stays in the phase `moving` until a later report resumes it.
+A failed history write is not raised either: the entry stays in the outbox until a write succeeds.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from eip_contract.report import NodeReport, ReportRejected
 
 from eip_arbiter.arbitration import history, notifications
 from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.history import build_log_fields
 from eip_arbiter.arbitration.mover import Mover
 from eip_arbiter.arbitration.notifications import Notifier
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff, NotTaggedError
@@ -29,7 +30,6 @@ from eip_arbiter.decision.models import (
     Change,
     ClusterState,
     FailoverRequest,
-    Grant,
     HistoryEntry,
     HistoryFacts,
     Keep,
@@ -61,9 +61,6 @@ the cadence of a claim this is what 15 s bring."""
 
 COMMITS_TRIED = 2
 """Attempts at a conditional write that can conflict with a decision about another address."""
-
-_STEPS = {Grant: "grant", Update: "update", Resume: "resume"}
-"""The log field `step` of each kind of change."""
 
 
 @dataclass(frozen=True)
@@ -211,10 +208,12 @@ class Arbiter:
             if isinstance(error, ReportRejected):
                 as_it_was = replace(node, registered_incarnation=report.incarnation)
                 self.store.register(report.cluster_id, as_it_was, ())
-            self.telemetry.failed(
-                f"{report.node_name} stays registered as it was: {error}",
+            self.telemetry.error(
+                "Node refresh failed; keeping its registration",
                 cluster=report.cluster_id,
+                node=report.node_name,
                 instance=report.instance_id,
+                error=str(error),
             )
 
     def _look_up(self, report: NodeReport) -> None:
@@ -243,8 +242,8 @@ class Arbiter:
                 if not isinstance(decision, Keep):
                     snapshot = self.commit(snapshot, address, decision)
                 elif not decision.is_routine:
-                    fields = history.build_log_fields(snapshot, address)
-                    self.telemetry.kept(decision.rule, decision.message, **fields)
+                    fields = build_log_fields(snapshot, address, decision.rule, decision.message)
+                    self.telemetry.info("No action taken", **fields)
         finally:
             self.notifier.flush()
         return self.flush_outbox(snapshot, self.clock() - self.policy.function_timeout_ms)
@@ -254,7 +253,11 @@ class Arbiter:
         try:
             snapshot = self.reconcile(snapshot)
         except StoreError as error:
-            self.telemetry.failed(f"left to the next report: {error}", cluster=snapshot.cluster_id)
+            self.telemetry.error(
+                "Reconciliation failed; will retry on the next report",
+                cluster=snapshot.cluster_id,
+                error=str(error),
+            )
         return self.flush_outbox(snapshot)
 
     def _vote(self, snapshot: ClusterState) -> ClusterState:
@@ -269,7 +272,9 @@ class Arbiter:
         if not isinstance(outcome, Committed):
             return snapshot
         if said is not None:
-            self.telemetry.decided("vote", said, cluster=snapshot.cluster_id)
+            self.telemetry.info(
+                "Quorum device vote changed", cluster=snapshot.cluster_id, rule="vote", details=said
+            )
         return self.flush_outbox(outcome.state)
 
     # Commit: write a decision to the table before EC2 is called.
@@ -285,29 +290,24 @@ class Arbiter:
                 snapshot, after, now, change.rule, change.message, facts=change.facts, kind=kind
             )
         outcome = self.store.write(snapshot, snapshot.with_addresses(after), change.read_set, line)
-        facts = history.build_log_fields(snapshot, after)
+        fields = build_log_fields(snapshot, after, change.rule, change.message)
         if not isinstance(outcome, Committed):
-            self.telemetry.kept(
-                change.rule,
-                f"not done, a newer report is there: {change.message}",
-                step="superseded",
-                **facts,
-            )
+            self.telemetry.info("Decision superseded by a newer state", step="superseded", **fields)
             return snapshot
-        if is_quiet:
-            told = ", ".join(f"{i}: {answer.reason}" for i, answer in after.replies.items())
-            self.telemetry.kept(
-                change.rule, f"{change.message} (answers: {told or 'none'})", **facts
-            )
-            return outcome.state
-        self.telemetry.decided(change.rule, change.message, step=_STEPS[type(change)], **facts)
         if not isinstance(change, Update):
+            if isinstance(change, Resume):
+                self.telemetry.info("Move resumed", step="resume", **fields)
+            else:
+                self.telemetry.info("Address granted", step="grant", **fields)
+            reason = "" if isinstance(change, Resume) else change.facts.reason
             return self.execute_move(
-                outcome.state,
-                address.resource,
-                "" if isinstance(change, Resume) else change.facts.reason,
-                look=address.phase is Phase.SETTLED,
+                outcome.state, address.resource, reason, look=address.phase is Phase.SETTLED
             )
+        if is_quiet:
+            replies = {instance: reply.reason for instance, reply in after.replies.items()}
+            self.telemetry.info("Replies to nodes updated", replies=replies, **fields)
+            return outcome.state
+        self.telemetry.info("Address state updated", step="update", **fields)
         if after.split_brain_claimant and not address.split_brain_claimant:
             self.telemetry.count("SplitBrain", snapshot.cluster_id)
         return self.flush_outbox(outcome.state)
@@ -333,7 +333,6 @@ class Arbiter:
         if self._must_wait(snapshot, address):
             # A repair repeats an earlier grant without asking the rules. R031 takes over from here.
             return self._tried(snapshot, address, (), soon=True) or snapshot
-        facts = history.build_log_fields(snapshot, address)
         started_ms = self.clock()
         try:
             mover = Mover(self.floating_ips, self.policy, self.clock, self.ends_at_ms)
@@ -350,17 +349,13 @@ class Arbiter:
         )
         outcome = self.store.confirm_move(snapshot, settled, told)
         if not isinstance(outcome, Committed):
-            self.telemetry.kept(
-                address.rule, f"term {address.term} was overtaken while it moved", **facts
-            )
+            fields = build_log_fields(snapshot, address, address.rule)
+            self.telemetry.info("Move superseded before it was confirmed", **fields)
             snapshot = self._remove_from_outbox(snapshot, told)
             return self._put_right(snapshot, address, reason) if again else snapshot
-        self.telemetry.decided(
-            address.rule,
-            f"settled: {history.describe_placement(snapshot, settled)} under term {settled.term}",
-            step="settled",
-            **history.build_log_fields(snapshot, settled),
-        )
+        details = f"{history.describe_placement(snapshot, settled)} under term {settled.term}"
+        fields = build_log_fields(snapshot, settled, address.rule, details)
+        self.telemetry.info("Move confirmed", step="settled", **fields)
         if placed.called and settled.association_id != address.association_id:
             self.telemetry.count("Moves", snapshot.cluster_id)
             self.telemetry.count("MoveTime", snapshot.cluster_id, self.clock() - started_ms)
@@ -376,12 +371,9 @@ class Arbiter:
 
     def _failed(self, snapshot: ClusterState, address: Address, error: Ec2Error) -> ClusterState:
         """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
-        failure = (
-            f"{address.ip} ({address.resource}) was not moved under term {address.term}: "
-            f"{error}; it stays moving and is resumed by R031"
-        )
         self.telemetry.count("MoveFailed", snapshot.cluster_id)
-        self.telemetry.failed(failure, **history.build_log_fields(snapshot, address))
+        fields = build_log_fields(snapshot, address)
+        self.telemetry.error("Move failed; will retry", error=str(error), **fields)
         # Now, while it is known that it was not done at once: a line's first writing stays.
         lines = [history.mark_delayed(e, address, error.code) for e in snapshot.outbox]
         told = self.write_history(lines)
@@ -434,7 +426,10 @@ class Arbiter:
         try:
             found = self.floating_ips.locate(overtaken.allocation_id)
         except Ec2Error as error:
-            self.telemetry.failed(f"{overtaken.ip} was not looked for: {error}")
+            fields = build_log_fields(snapshot, overtaken)
+            self.telemetry.error(
+                "Address lookup failed after a late move", error=str(error), **fields
+            )
             return snapshot
         # What EC2 said stays true enough; the state may change between its read and the commit.
         for _ in range(COMMITS_TRIED):
@@ -453,8 +448,8 @@ class Arbiter:
             if not under_way and self._must_wait(now, displaced):
                 address, next_step = displaced, "it stays there until the service starts again"
             why = (
-                f"{history.describe_placement(now, address)} under term {address.term}, but a call of term "
-                f"{overtaken.term} ended late and took it away; {next_step}"
+                f"{history.describe_placement(now, address)} under term {address.term}, but a "
+                f"call of term {overtaken.term} ended late and took it away; {next_step}"
             )
             again = self._commit_again(now, address, why)
             if again and under_way:
@@ -497,7 +492,7 @@ class Arbiter:
         outcome = self.store.write(snapshot, snapshot.with_addresses(moving), entry=line)
         if not isinstance(outcome, Committed):
             return None
-        self.telemetry.decided("R031", why, **history.build_log_fields(snapshot, moving))
+        self.telemetry.info("Repairing address", **build_log_fields(snapshot, moving, "R031", why))
         return outcome.state
 
     # Outbox: a history entry is committed with its state change and stays in the state until it is
@@ -512,12 +507,15 @@ class Arbiter:
     def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
         """The versions of those lines that are in the history now; the others go on waiting."""
         told: list[int] = []
-        try:
-            for line in lines:
+        for line in lines:
+            try:
                 self.store.append_history(line)
-                told.append(line.version)
-        except StoreError as error:
-            self.telemetry.failed(f"a line of history waits: {error}")
+            except StoreError as error:
+                self.telemetry.error(
+                    "History write failed; will retry", cluster=line.cluster_id, error=str(error)
+                )
+                break
+            told.append(line.version)
         return tuple(told)
 
     def _remove_from_outbox(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
@@ -527,7 +525,9 @@ class Arbiter:
         try:
             self.store.remove_from_outbox(snapshot.cluster_id, told)
         except StoreError as error:
-            self.telemetry.failed(f"a line of history will be told again: {error}")
+            self.telemetry.error(
+                "Outbox cleanup failed; will retry", cluster=snapshot.cluster_id, error=str(error)
+            )
         left = tuple(line for line in snapshot.outbox if line.version not in told)
         return replace(snapshot, outbox=left)
 

@@ -76,13 +76,15 @@ class Discovery:
             why = "; ".join(f"{address.ip}: {address.tag_errors}" for address in tagged)
             raise ReportRejected("unknown_cluster", f"no address can be taken as tagged: {why}")
         former = self.store.register(cluster_id, node, () if before.addresses else good)
-        self.telemetry.decided(
-            "registered",
-            f"{report.node_name} joins with {', '.join(a.ip for a in tagged)} in view"
-            + _losses(report.node_name, node, tagged)
-            + _wrong_tags(node, *tagged),
+        warnings = _losses(report.node_name, node, tagged) + _wrong_tags(node, *tagged)
+        self.telemetry.info(
+            "Node registered",
+            rule="registered",
             cluster=cluster_id,
+            node=report.node_name,
             instance=instance_id,
+            addresses=[address.ip for address in tagged],
+            details=warnings.removeprefix("; ") or None,
         )
         if former and former != cluster_id and (left := self.store.read(former)):
             # A tag may be a typo. Only this ends a membership: its agent reports elsewhere too.
@@ -105,7 +107,9 @@ class Discovery:
         if not isinstance(outcome, Committed):
             return snapshot
         sentence = f"the members are {', '.join(membership.members) or 'all terminated'}"
-        self.telemetry.decided("members", sentence, cluster=snapshot.cluster_id)
+        self.telemetry.info(
+            "Membership changed", rule="members", cluster=snapshot.cluster_id, details=sentence
+        )
         return outcome.state
 
     def _agree_members(self, snapshot: ClusterState, alive: Collection[str]) -> ClusterState:
@@ -143,8 +147,8 @@ class Discovery:
         try:
             return self.sync_addresses(snapshot, tagged)[0]
         except ReportRejected as refused:
-            self.telemetry.failed(
-                f"the addresses stay as they are: {refused}", cluster=snapshot.cluster_id
+            self.telemetry.error(
+                "Address tags were not applied", cluster=snapshot.cluster_id, error=str(refused)
             )
             return snapshot
 
@@ -172,7 +176,14 @@ class Discovery:
             return snapshot, plan.tag_errors
         for change, address, sentence in plan.changes:
             facts = HistoryFacts(tag_change=change)
-            self.telemetry.decided(change.value, sentence, cluster=snapshot.cluster_id)
+            self.telemetry.info(
+                "Address tag change applied",
+                rule=change.value,
+                cluster=snapshot.cluster_id,
+                resource=address.resource,
+                address=address.ip,
+                details=sentence,
+            )
             self.store.append_history(self._line(snapshot, address, sentence, facts))
         return outcome.state, plan.tag_errors
 
@@ -212,13 +223,13 @@ class Discovery:
             if now != replace(node, report=None, challenge_since_ms=None, ec2_event=None):
                 self.store.register(snapshot.cluster_id, now, ())
                 changed = True
-                self.telemetry.decided(
-                    "changed",
-                    f"EC2 describes {node.name} anew: {_facts(now)}"
-                    + _losses(node.name, now, addresses)
-                    + _wrong_tags(now),
+                self.telemetry.info(
+                    "Node changed in EC2",
+                    rule="changed",
                     cluster=snapshot.cluster_id,
+                    node=node.name,
                     instance=node.instance_id,
+                    details=_facts(now) + _losses(node.name, now, addresses) + _wrong_tags(now),
                 )
         if changed:
             snapshot = self.store.read(snapshot.cluster_id) or snapshot
@@ -269,8 +280,12 @@ class Discovery:
         if not isinstance(outcome, Committed):
             return snapshot
         for instance_id, sentence in told.items():
-            self.telemetry.decided(
-                "removed", sentence, cluster=snapshot.cluster_id, instance=instance_id
+            self.telemetry.info(
+                "Node removed",
+                rule="removed",
+                cluster=snapshot.cluster_id,
+                instance=instance_id,
+                details=sentence,
             )
         for entry in lines:
             self.store.append_history(entry)
@@ -291,10 +306,11 @@ class Discovery:
             return
         after, read_set = snapshot.without_nodes(gone), get_report_versions(snapshot, gone)
         if isinstance(self.store.write(snapshot, after, read_set), Committed):
-            self.telemetry.decided(
-                "removed",
-                f"{', '.join(gone)} is terminated, says EC2",
+            self.telemetry.info(
+                "Terminated nodes removed",
+                rule="removed",
                 cluster=snapshot.cluster_id,
+                details=", ".join(gone),
             )
 
 

@@ -21,15 +21,28 @@ ALL_RESOURCES = "*"
 """The resource of a line of history that is about the whole cluster; no resource has this name."""
 
 
-def build_log_fields(snapshot: ClusterState, address: Address) -> dict[str, str | int]:
-    """What machines read beside the sentence."""
+def build_log_fields(
+    state: ClusterState, address: Address, rule: str | None = None, details: str | None = None
+) -> dict[str, str | int | None]:
+    """Return the fields of a log line about an address. The logger omits those that are None.
+
+    Args:
+        state: The cluster that the address belongs to.
+        address: The address as the logged step leaves it.
+        rule: The ID of the rule that made the decision.
+        details: The rule's explanation, for display only.
+    """
+    holder = state.nodes.get(address.holder or "")
     return {
-        "cluster": snapshot.cluster_id,
+        "cluster": state.cluster_id,
         "resource": address.resource,
         "address": address.ip,
-        "active_instance": address.holder or "",
+        "active_node": holder.name if holder else None,
+        "active_instance": address.holder,
         "term": address.term,
         "phase": address.phase.value,
+        "rule": rule,
+        "details": details,
     }
 
 

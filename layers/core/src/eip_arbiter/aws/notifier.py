@@ -79,8 +79,13 @@ class AwsNotifier:
             failure = str(error)
         if failure is not None:
             self._telemetry.count("EventsLost", cluster_id or settings.stack_name)
-            said = f"{kind!r} was not sent: {failure}"
-            self._telemetry.failed(said, cluster=cluster_id, event_detail=detail)
+            self._telemetry.error(
+                "Notification was not sent",
+                cluster=cluster_id,
+                event_type=kind,
+                event_detail=detail,
+                error=failure,
+            )
         return is_taken
 
 

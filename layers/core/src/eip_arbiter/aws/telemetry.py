@@ -21,24 +21,31 @@ ALARMING = frozenset({"EventsLost"})
 USUAL = frozenset({"duplicate"})
 """Reasons to reject a report that no alarm counts: an urgent one comes by two ways."""
 
+# A line's `location` skips Powertools (level 1) and this adapter (level 2).
+CALLER_STACK_LEVEL = 3
+
 
 class PowertoolsTelemetry:
     """Structured log lines and embedded metrics: no AWS call, CloudWatch reads them off the log."""
 
     def __init__(self, stack: str) -> None:
         # Lambda takes a line whose timestamp is not RFC 3339 for one at INFO.
-        self._logger = Logger(service="eip-arbiter", use_rfc3339=True)
+        self.logger = Logger(service="eip-arbiter", use_rfc3339=True)
         self._stack = stack
         # botocore tells at INFO where it found credentials, at every cold start.
         logging.getLogger("botocore").setLevel(logging.WARNING)
 
-    def decided(self, rule: str, sentence: str, **fields: Any) -> None:
-        """One line at INFO."""
-        self._logger.info(sentence, rule=rule, **fields)
+    def info(self, message: str, **fields: Any) -> None:
+        """Log one line at INFO."""
+        self.logger.info(message, stacklevel=CALLER_STACK_LEVEL, **fields)
 
-    def kept(self, rule: str, sentence: str, **fields: Any) -> None:
-        """One line at INFO: it is said in an alarm only, so it is rare."""
-        self._logger.info(sentence, rule=rule, **fields)
+    def warning(self, message: str, **fields: Any) -> None:
+        """Log one line at WARNING."""
+        self.logger.warning(message, stacklevel=CALLER_STACK_LEVEL, **fields)
+
+    def error(self, message: str, **fields: Any) -> None:
+        """Log one line at ERROR."""
+        self.logger.error(message, stacklevel=CALLER_STACK_LEVEL, **fields)
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
         """One embedded metric of the cluster, and one of the stack where an alarm needs it."""
@@ -50,22 +57,20 @@ class PowertoolsTelemetry:
         """Embedded metrics of the stack, in one line: states, so they have data all the time."""
         self._write(values, "Stack", self._stack)
 
-    def rejected(self, reason: str, sentence: str, **fields: Any) -> None:
-        """One line at WARNING; counted by reason, since a forged name must not be."""
+    def rejected(self, reason: str, details: str, **fields: Any) -> None:
+        """Log a rejection, and count it by reason, because its cluster name may be forged."""
         is_usual = reason in USUAL
-        tell = self._logger.info if is_usual else self._logger.warning
-        tell(sentence, reason=reason, **fields)
+        log = self.logger.info if is_usual else self.logger.warning
+        log(
+            "Report rejected",
+            stacklevel=CALLER_STACK_LEVEL,
+            reason=reason,
+            details=details,
+            **fields,
+        )
         self._write({"RejectedReports": 1}, "Reason", reason)
         if not is_usual:
             self._write({"RejectedReports": 1}, "Stack", self._stack)
-
-    def refused(self, sentence: str) -> None:
-        """One line at WARNING: an operator's request was not carried out."""
-        self._logger.warning(sentence)
-
-    def failed(self, sentence: str, **fields: Any) -> None:
-        """One line at ERROR."""
-        self._logger.error(sentence, **fields)
 
     def _write(self, values: Mapping[str, float], dimension: str, of: str) -> None:
         metrics = EphemeralMetrics(namespace=f"EipArbiter/{self._stack}")

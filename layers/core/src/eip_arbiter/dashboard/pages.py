@@ -39,7 +39,7 @@ from eip_arbiter.health.readiness import (
     list_standby_nodes,
     unreachable_reason,
 )
-from eip_arbiter.ports import StoreError
+from eip_arbiter.ports import StoreError, Telemetry
 from eip_arbiter.text import (
     format_age,
     format_deadline,
@@ -76,6 +76,7 @@ class Dashboard:
     reader: FleetReader
     zones: ZoneReader
     checker: HealthChecker
+    telemetry: Telemetry
     api_arn: str
 
     def render(self, event: Mapping[str, Any], widget_arn: str) -> str:
@@ -93,6 +94,7 @@ class Dashboard:
         try:
             parts = self._page(_wanted(event, context), buttons)
         except StoreError as error:
+            self.telemetry.error("Table read failed", error=str(error))
             parts = [
                 element("h2", "The state of the clusters cannot be read"),
                 element("p", f"{error}", class_="bad"),

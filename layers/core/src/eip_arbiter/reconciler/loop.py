@@ -80,10 +80,10 @@ def read_tags(survey: Ec2Reader, telemetry: Telemetry) -> RegionTags:
     try:
         addresses = survey.scan_tags()
         for kind, why in addresses.describe_errors.items():
-            telemetry.failed(f"no {kind} can be compared with its tags: {why}")
+            telemetry.error("Tag scan failed for an address kind", kind=kind, error=why)
         return RegionTags(addresses, survey.describe_tagged_nodes())
     except Ec2Error as error:
-        telemetry.failed(f"EC2 does not tell of its tags: {error}")
+        telemetry.error("Tag scan failed", error=str(error))
         return RegionTags(addresses, None, error)
 
 
@@ -99,7 +99,9 @@ def sync_with_tags(
     except ReportRejected as refused:
         return snapshot, (str(refused),)
     except Ec2Error as error:
-        registry.telemetry.failed(f"EC2 does not tell: {error}", cluster=snapshot.cluster_id)
+        registry.telemetry.error(
+            "Tag sync failed; will retry", cluster=snapshot.cluster_id, error=str(error)
+        )
         return snapshot, None
 
 
@@ -309,15 +311,20 @@ class Reconciler:
             left = len(ordered) - number
             if arbiter.clock() - began > RUN_MS:
                 unchecked += left
-                said = f"no time for {left} of {len(ordered)} clusters: raise ReconcilerMemory"
-                arbiter.telemetry.failed(said)
+                details = f"skipped {left} of {len(ordered)} clusters; increase ReconcilerMemory"
+                arbiter.telemetry.error(
+                    "Out of time; some clusters were not checked", details=details
+                )
                 break
             try:
                 found += run.look(read, is_its_turn=left <= IN_TURN)
             except Exception as error:  # noqa: BLE001 - raised below
                 unchecked, failed = unchecked + 1, [*failed, error]
-                said = f"{read.cluster_id} was not checked: {type(error).__name__}: {error}"
-                arbiter.telemetry.failed(said, cluster=read.cluster_id)
+                arbiter.telemetry.error(
+                    "Cluster check failed",
+                    cluster=read.cluster_id,
+                    error=f"{type(error).__name__}: {error}",
+                )
         now_known = (known | {cluster.cluster_id for cluster in found}) - run.gone
         if now_known != known:
             self.fleet_store.save_cluster_ids(now_known)
@@ -423,7 +430,9 @@ class _Run:
             self.watch.fleet_store.save_silences(snapshot.cluster_id, over)
         entries = []
         for number, text in enumerate(lines):
-            arbiter.telemetry.decided("problem", text, cluster=snapshot.cluster_id)
+            arbiter.telemetry.info(
+                "Problem status changed", rule="problem", cluster=snapshot.cluster_id, details=text
+            )
             entries.append(
                 history.build_standalone_entry(snapshot, now_ms + number, "problem", text)
             )
