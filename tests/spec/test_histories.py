@@ -278,7 +278,7 @@ def test_a_pause_holds_nothing_back_that_was_decided_before_it_was_written() -> 
     assert judged([*HISTORY[:3], pause, HISTORY[3]]).allowed
 
 
-@pytest.mark.parametrize("text", ["", "[1]", "nothing", '{"lines": [{"at": "yesterday"}]}'])
+@pytest.mark.parametrize("text", ["", "[1]", "nothing", '{"entries": [{"at": "yesterday"}]}'])
 def test_what_is_no_history_is_said_to_be_none(text: str) -> None:
     with pytest.raises(NoHistoryError):
         read(text)

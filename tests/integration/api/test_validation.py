@@ -45,8 +45,8 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
     before, since = cluster.table(), aws.journal.now()
     assert refused(cluster.operate("failover", target="n2", dryrun=True)) == (
         "failover does not know 'dryrun': "
-        "it knows by, cluster, dry_run, force, holder, reason, request_id, resource, target, "
-        "wait_seconds"
+        "it knows active_node, by, cluster, dry_run, force, reason, request_id, resource, "
+        "target, wait_seconds"
     )
     assert cluster.table() == before
     assert cluster.moves(since) == []

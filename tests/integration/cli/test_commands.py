@@ -227,7 +227,7 @@ class TestMoving:
         assert run("resume", web.id).status == 2
         assert "fails over automatically again" in run("resume", web.id, "--yes").out
         assert run("remove-node", web.id, "n2").status == 2, "it still reports"
-        assert "removed" in run("remove-node", web.id, "n2", "--yes").out
+        assert run("remove-node", web.id, "n2", "--yes", "--json").answer["outcome"] == "removed"
 
 
 class TestErrors:

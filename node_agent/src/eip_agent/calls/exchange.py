@@ -72,7 +72,7 @@ class Exchange:
         try:
             found = self._get(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
             episodes = json.loads(found["S"]).get("alerts", {}).values()
-            now = (each["problem"] for each in episodes if not each["gone_ms"])
+            now = (each["problem"] for each in episodes if not each["cleared_at_ms"])
             shown = ("severity", "message", "details", "command")
             return [{name: str(p[name]) for name in shown} for p in now if not p["cause"]]
         except PARSE_ERRORS as error:
