@@ -67,14 +67,14 @@ Resources:
           Arn: !Ref Events
           InputTransformer:
             InputPathsMap:
-              sentence: $.detail.sentence
-              why: $.detail.why
+              message: $.detail.message
+              details: $.detail.details
               command: $.detail.command
               runbook: $.detail.runbook
             InputTemplate: !Sub
               - >-
                 {"version": "1.0", "source": "custom", "content": {"textType": "client-markdown",
-                "title": "<sentence>", "description": "<why>", "nextSteps": ["`<command>`", "${Runbook}<runbook>",
+                "title": "<message>", "description": "<details>", "nextSteps": ["`<command>`", "${Runbook}<runbook>",
                 "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"]}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 

@@ -57,15 +57,15 @@ Resources:
             InputPathsMap:
               key: $.detail.key
               cluster: $.detail.cluster_id
-              sentence: $.detail.sentence
-              why: $.detail.why
+              message: $.detail.message
+              details: $.detail.details
               command: $.detail.command
               runbook: $.detail.runbook
             InputTemplate: !Sub
               - >-
                 {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
-                "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "critical",
-                "custom_details": {"details": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
+                "payload": {"summary": "<message>", "source": "<cluster>", "severity": "critical",
+                "custom_details": {"details": "<details>", "run": "<command>", "runbook": "${Runbook}<runbook>",
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
@@ -83,15 +83,15 @@ Resources:
             InputPathsMap:
               key: $.detail.key
               cluster: $.detail.cluster_id
-              sentence: $.detail.sentence
-              why: $.detail.why
+              message: $.detail.message
+              details: $.detail.details
               command: $.detail.command
               runbook: $.detail.runbook
             InputTemplate: !Sub
               - >-
                 {"routing_key": "${RoutingKey}", "event_action": "trigger", "dedup_key": "${AWS::Region}/${BusName}/<key>",
-                "payload": {"summary": "<sentence>", "source": "<cluster>", "severity": "warning",
-                "custom_details": {"details": "<why>", "run": "<command>", "runbook": "${Runbook}<runbook>",
+                "payload": {"summary": "<message>", "source": "<cluster>", "severity": "warning",
+                "custom_details": {"details": "<details>", "run": "<command>", "runbook": "${Runbook}<runbook>",
                 "dashboard": "https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${BusName}-${AWS::Region}"}}}
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
