@@ -100,7 +100,7 @@ def _work(snapshot: ClusterState, report: NodeReport) -> tuple[Callable[[], obje
     store, event = _AtTheDoor(snapshot), event_of(report)
     arbiter = Arbiter(
         store=store,  # type: ignore[arg-type] # the two calls that a decision gets to
-        floating_ips=None,  # type: ignore[arg-type] # not reached
+        providers={},  # not reached
         inventory=None,  # type: ignore[arg-type] # not reached
         telemetry=_Silent(),
         policy=builders.POLICY,

@@ -15,7 +15,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.aws import codec as shape
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.decision.models import Node
+from eip_arbiter.decision.models import ELASTIC_IP, Node
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.state import to_attribute
@@ -106,6 +106,11 @@ class Aws:
         """There are no routes."""
         return []
 
+    @property
+    def providers(self) -> dict[str, Any]:
+        """This fake is also the provider of Elastic IPs."""
+        return {ELASTIC_IP: self}
+
     def dry_run(self, *_where: str) -> str | None:
         """No objection."""
         self.made["AssociateAddress"] += 1
@@ -142,7 +147,7 @@ def watch(clusters: int) -> dict[str, Any]:
     aws: Any = Aws(clusters)
     arbiter = Arbiter(
         store=DynamoDbStore(aws, TABLE),
-        floating_ips=None,  # type: ignore[arg-type] # nothing moves
+        providers={},  # nothing moves
         inventory=None,  # type: ignore[arg-type] # nobody joins
         telemetry=_Silent(),
         policy=builders.POLICY,

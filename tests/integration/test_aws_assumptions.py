@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 import pytest
 from botocore.exceptions import ClientError
 from eip_agent.doctor.region import try_second_way
-from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
@@ -88,7 +88,7 @@ def a_standby_is_gone_without_an_event(stage: Stage) -> None:
     gone, watched = cluster.world.nodes["n2"], Watched(stage.local, cluster)
     terminate_unheard(cluster, "n2")
     address = cluster.address.allocation_id
-    code = Ec2(stage.local.ec2).dry_run(address, gone.interface_id, gone.private_ip)
+    code = ElasticIpProvider(stage.local.ec2).dry_run(address, gone.interface_id, gone.private_ip)
     assert code == ("InvalidNetworkInterfaceID.NotFound" if stage.is_so else None)
     stage.local.hear(cluster.runs("n1"), after_seconds=60)
     assert watched.look(1)["not_ready"] == 1
@@ -117,7 +117,7 @@ def an_old_association_is_removed_late(stage: Stage) -> None:
     cluster, old = stage.cluster, stage.cluster.moves()[-1].association_id
     cluster.world.associate("n2")
     since = cluster.aws.journal.now()
-    Ec2(stage.local.ec2).disassociate(old)
+    ElasticIpProvider(stage.local.ec2).disassociate(old)
     (call,) = cluster.calls(since, "local")
     assert call.outcome == ("ok" if stage.is_so else "InvalidAssociationID.NotFound")
     assert cluster.world.holder() == "n2"

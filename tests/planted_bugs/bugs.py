@@ -170,7 +170,7 @@ BUGS = (
         id="S5",
         name="EC2 is not allowed to reassociate the Elastic IP",
         file=f"{_ARBITER}/aws/ec2.py",
-        original="AllowReassociation=take",
+        original="AllowReassociation=allow_reassociation",
         faulty="AllowReassociation=False",
         test=f"{_SAFETY}::test_failover_takes_the_ip_from_an_unreachable_node",
     ),

@@ -86,7 +86,7 @@ def call_before_commit() -> list[Patch]:
         if holder:
             node = snapshot.nodes[holder]
             with contextlib.suppress(Ec2Error):
-                self.floating_ips.associate(
+                self.providers[address.kind].associate(
                     address.allocation_id, node.interface_id, node.private_ips[0]
                 )
         return original(self, snapshot, address, change)
@@ -127,7 +127,9 @@ def no_deadline_check() -> list[Patch]:
     def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         node = snapshot.nodes[address.holder or ""]
         ip = node.private_ip(address.private_ip_index)
-        association_id = self.floating_ips.associate(address.allocation_id, node.interface_id, ip)
+        association_id = self.providers[address.kind].associate(
+            address.allocation_id, node.interface_id, ip
+        )
         return MoveResult(Association(association_id, node.interface_id, ip), called=True)
 
     return [(Mover, "move", place)]
@@ -141,7 +143,7 @@ def resumed_by_a_look() -> list[Patch]:
     def place(self: Mover, snapshot: ClusterState, address: Address, *, look: bool) -> Any:
         if not look and address.holder is not None:
             node = snapshot.nodes[address.holder]
-            found = self.floating_ips.locate(address.allocation_id)
+            found = self.providers[address.kind].locate(address.allocation_id)
             if found and found.interface_id == node.interface_id:
                 return MoveResult(found, called=False)
         return original(self, snapshot, address, look=look)
@@ -156,7 +158,7 @@ def disassociated_first() -> list[Patch]:
 
     def place(self: Mover, snapshot: ClusterState, address: Address, **how: Any) -> Any:
         if address.association_id:
-            self.floating_ips.disassociate(address.association_id)
+            self.providers[address.kind].disassociate(address.association_id)
         return original(self, snapshot, address, **how)
 
     return [(Mover, "move", place)]

@@ -226,8 +226,8 @@ class ElasticIpPort(_Steps):
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,  # noqa: ARG002 - one call does all of it
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,  # noqa: ARG002 - one call does all of it
     ) -> str:
         """Passed on; it may land without a reply, or long after the client gave up."""
         region = self._region
@@ -243,7 +243,7 @@ class ElasticIpPort(_Steps):
             )
 
         def land() -> str:
-            if not take and region.ec2.locate(allocation_id):
+            if not allow_reassociation and region.ec2.locate(allocation_id):
                 raise Ec2Error(ALREADY_ASSOCIATED, "it is with somebody", FailureKind.REJECTED)
             lag = region.rng.uniform(0.2, region.metadata_lag_seconds)
             done = region.ec2.associate(

@@ -52,7 +52,7 @@ from eip_arbiter.aws.clients import (
 )
 from eip_arbiter.aws.codec import encode_state_for_nodes, encode_state_response
 from eip_arbiter.aws.dynamodb import DynamoDbStore
-from eip_arbiter.aws.ec2 import Kinds
+from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.routes import ROUTE_KIND, ROUTE_TAG_PREFIX, TAG_ROUTES, RouteProvider, RouteSet
 from eip_arbiter.config import read_settings
 from eip_arbiter.decision import decide, membership, quorum_device

@@ -25,13 +25,14 @@ from simulation.memory_store import MemoryStore, to_status
 from simulation.ports import FUNCTION_SECONDS, Ports
 from simulation.product import (
     DIGEST_OUTCOMES,
+    ELASTIC_IP,
+    ROUTE_KIND,
     ApiHandler,
     Arbiter,
     ArbitrationHandler,
     ClusterState,
     Dependencies,
     Ec2Error,
-    Kinds,
     Settings,
     encode_state_response,
     load_policy,
@@ -101,9 +102,9 @@ class Region:
         self._store: MemoryStore = self._table()
         self.ec2 = ModelEc2()
         self.routes = RouteTables(self.ec2)
-        self.moved_kinds: tuple[Any, ...] = ()
-        self.surveyed_kinds: tuple[Any, ...] = ()
-        """Kinds of address beside Elastic IPs, as those see them who move them, and the watch."""
+        self.mover_providers: dict[str, Any] = {}
+        self.reconciler_providers: dict[str, Any] = {}
+        """The providers other than that of Elastic IPs, for moves and for the reconciler."""
 
         self.skews: tuple[float, ...] = ()
         self.clock_offset = 0.0
@@ -123,7 +124,7 @@ class Region:
         self._seen_by_watch: dict[str, Any] = {}
         self.arbiter = Arbiter(
             store=ports,
-            floating_ips=ports.floating_ips,
+            providers={ELASTIC_IP: ports.floating_ips},
             inventory=ports,
             telemetry=Telemetry(tell, watch.record_rule),
             policy=self.policy,
@@ -187,10 +188,10 @@ class Region:
 
     def move_routes(self) -> None:
         """Deploys the arbiter as with `EnableOverlayIps=true`."""
-        self.moved_kinds = (of_moves(self, self.routes),)
-        self.surveyed_kinds = (of_looks(self, self.routes),)
-        kinds = Kinds(Preflight(self), *self.moved_kinds)
-        self.arbiter = dataclasses.replace(self.arbiter, floating_ips=kinds)
+        self.mover_providers = {ROUTE_KIND: of_moves(self, self.routes)}
+        self.reconciler_providers = {ROUTE_KIND: of_looks(self, self.routes)}
+        providers = {**self.arbiter.providers, **self.mover_providers}
+        self.arbiter = dataclasses.replace(self.arbiter, providers=providers)
 
     @property
     def store(self) -> MemoryStore:

@@ -7,7 +7,7 @@ only the watch function asks for.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from greenlet import getcurrent
 
@@ -23,13 +23,14 @@ from simulation.product import (
     ClusterState,
     Committed,
     Conflict,
+    Ec2,
     Ec2Error,
     FailureKind,
     HistoryEntry,
-    Kinds,
     Node,
     Notification,
     ProbeResult,
+    Providers,
     ReportVersion,
     TaggedAddresses,
     TagScan,
@@ -118,8 +119,8 @@ class CountedEc2(ElasticIpPort):
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
         """As the port does."""
         self._region.watch.called_ec2("associate", allocation_id)
@@ -127,7 +128,13 @@ class CountedEc2(ElasticIpPort):
             self._region.ec2.refusing -= 1
             self._come(0.3)
             raise Ec2Error("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
-        return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
+        return super().associate(
+            allocation_id,
+            interface_id,
+            private_ip,
+            allow_reassociation=allow_reassociation,
+            trust_describe=trust_describe,
+        )
 
     def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
         """Why EC2 would refuse."""
@@ -174,8 +181,8 @@ class RegionPorts(Ports):
         region.watch.called_ec2("describe", cluster_id)
         self._describe()
         found = region.ec2.tagged(cluster_id)
-        for kind in region.moved_kinds:
-            found += kind.tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
+        for provider in region.mover_providers.values():
+            found += provider.tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
         return found
 
     def _describe(self) -> None:
@@ -207,17 +214,16 @@ class Notices:
 
 
 class Preflight(CountedEc2):
-    """What the watch asks of EC2, which changes nothing; itself `ec2_kinds.Kind` of Elastic IPs."""
+    """What the watch asks of EC2, which changes nothing; it is also the provider of Elastic IPs."""
 
-    name = ELASTIC_IP
+    @property
+    def providers(self) -> Providers:
+        """The provider of each kind of floating IP."""
+        return Providers({ELASTIC_IP: self, **self._region.reconciler_providers})
 
     def scan_tags(self) -> TagScan:
-        """The tagged addresses of every kind, and where they are."""
-        return Kinds(self, *self._region.surveyed_kinds).scan_tags()
-
-    def knows(self, any_id: str) -> bool:
-        """As the shipped kind."""
-        return any_id.startswith("eip")
+        """Return the tagged IPs of all providers, merged by the product's own code."""
+        return Ec2.scan_tags(cast("Ec2", self))
 
     def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
         """As the shipped kind: the whole Internet reaches them."""
@@ -251,13 +257,6 @@ class Preflight(CountedEc2):
         self._come(DESCRIBE_SECONDS)
         if self._region.weather.strikes("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
-
-    def dry_run(self, allocation_id: str, interface_id: str, *place: str) -> str | None:
-        """Why EC2 would refuse."""
-        if not self.knows(allocation_id):
-            others = Kinds(*self._region.surveyed_kinds)
-            return others.dry_run(allocation_id, interface_id, *place)
-        return super().dry_run(allocation_id, interface_id, *place)
 
 
 class WatchMemory:

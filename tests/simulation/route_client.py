@@ -200,13 +200,19 @@ class NotedRoutes(RouteProvider):
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
         """As shipped."""
         self._region.watch.called_ec2("associate", allocation_id)
         self._region.watch.asked(self._steps.invocation(), allocation_id)
-        return super().associate(allocation_id, interface_id, private_ip, take=take, told=told)
+        return super().associate(
+            allocation_id,
+            interface_id,
+            private_ip,
+            allow_reassociation=allow_reassociation,
+            trust_describe=trust_describe,
+        )
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """As shipped."""

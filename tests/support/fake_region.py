@@ -17,7 +17,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
 from eip_arbiter.aws.codec import encode_state_response
-from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, HistoryEntry, Node
 from eip_arbiter.health.models import CheckResult, ProbeResult
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
@@ -58,6 +58,11 @@ class FakeEc2:
 
     asked: list[tuple[str, str]] = field(default_factory=list)
 
+    @property
+    def providers(self) -> dict[str, Any]:
+        """This fake is also the provider of Elastic IPs."""
+        return {ELASTIC_IP: self}
+
     def associate(
         self,
         allocation_id: str,
@@ -65,12 +70,12 @@ class FakeEc2:
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
         assert private_ip
-        assert isinstance(take, bool)
-        assert isinstance(told, bool)
+        assert isinstance(allow_reassociation, bool)
+        assert isinstance(trust_describe, bool)
         self.asked.append((allocation_id, interface_id))
         return f"eipassoc-{len(self.asked)}"
 
@@ -124,7 +129,7 @@ class Region:
         self.store, self.ec2, self.told = MemoryStore(), FakeEc2(), Told()
         self.arbiter = Arbiter(
             store=self.store,
-            floating_ips=self.ec2,
+            providers=self.ec2.providers,
             inventory=self.ec2,
             telemetry=self.told,
             policy=builders.POLICY,

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
-from eip_arbiter.aws.ec2 import Ec2, Kinds
+from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import FleetReader
@@ -42,9 +42,9 @@ class Heard:
 class OnlyOne(Ec2):
     """EC2 as it would be if there were no other cluster."""
 
-    def __init__(self, client: Any, cluster_id: str, kinds: Kinds | None = None) -> None:
+    def __init__(self, client: Any, cluster_id: str, providers: Providers | None = None) -> None:
         super().__init__(client)
-        self._kinds = (kinds or self)._kinds  # noqa: SLF001 - of its own base class
+        self.providers = providers or self.providers
         self._cluster_id = cluster_id
 
     def scan_tags(self, cluster_id: str | None = None) -> TagScan:

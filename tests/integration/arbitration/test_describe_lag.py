@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import Phase
+from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
 from support.moves import after_the_deadline
@@ -22,7 +22,7 @@ class BehindOnce:
     """Elastic IPs whose first look finds EC2's descriptions as they were at a moment."""
 
     def __init__(self, local: Local, aws: EmbeddedAws, as_of: float) -> None:
-        self._ips, self._faults = local.arbiter.floating_ips, aws.faults
+        self._ips, self._faults = local.arbiter.providers[ELASTIC_IP], aws.faults
         self._faults.describe_as_of = as_of
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Any:
@@ -103,7 +103,7 @@ class TestDescriptionsLag:
         by_hand = len(cluster.moves(since))
         local.wait(65)
         report = cluster.runs("n1", public_ips=())
-        replace(local.arbiter, floating_ips=behind).on_report(report, local.now_ms)
+        replace(local.arbiter, providers={ELASTIC_IP: behind}).on_report(report, local.now_ms)
         assert len(cluster.moves(since)) == by_hand
         assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
         assert local.told.of("count") == [], "nothing was moved, so that nobody is told"

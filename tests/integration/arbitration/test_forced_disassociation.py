@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.mover import WAY_OUT_MS, Mover
-from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
+from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     UNAUTHORIZED,
@@ -48,11 +48,13 @@ class Ec2:
         _private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
-        assert told
-        self.calls.append(f"to {interface_id}" if take else f"to {interface_id} if it is free")
+        assert trust_describe
+        self.calls.append(
+            f"to {interface_id}" if allow_reassociation else f"to {interface_id} if it is free"
+        )
         if "off eipassoc-1" not in self.calls:
             raise Ec2Error("Unavailable", "not now")
         return "eipassoc-2"
@@ -70,7 +72,7 @@ class Ec2:
 def move(ec2: Ec2, address: Address, now_ms: int, node: Node = NODE) -> str:
     due = replace(address, deadline_ms=now_ms + 10_000)
     snapshot = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
-    placed = Mover(ec2, Policy(), lambda: now_ms).move(snapshot, due, look=False)
+    placed = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(snapshot, due, look=False)
     return placed.association.association_id
 
 
@@ -127,7 +129,7 @@ def test_what_somebody_got_meanwhile_is_not_taken(cluster: Cluster, local: Local
         cluster.world.nodes["n2"].private_ips[0],
     )
     with pytest.raises(Ec2Error) as refused:
-        local.arbiter.floating_ips.associate(*there, take=False)
+        local.arbiter.providers[ELASTIC_IP].associate(*there, allow_reassociation=False)
     assert (refused.value.code, refused.value.is_definite) == (ALREADY_ASSOCIATED, True)
     assert not refused.value.is_denial
     assert cluster.world.holder() == "n1"
@@ -166,15 +168,21 @@ class Outage:
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
         if self.first:
             code, self.first = self.first, ""
             raise Ec2Error(code, "not now", KINDS[code])
         if self.real.locate(allocation_id) is not None:
             raise Ec2Error("Unavailable", "nothing that is associated is moved")
-        return self.real.associate(allocation_id, interface_id, private_ip, take=take, told=told)
+        return self.real.associate(
+            allocation_id,
+            interface_id,
+            private_ip,
+            allow_reassociation=allow_reassociation,
+            trust_describe=trust_describe,
+        )
 
     def disassociate(self, association_id: str) -> None:
         self.taken_off += 1
@@ -194,8 +202,8 @@ def test_what_ec2_said_at_first_does_not_bar_the_way_out(
     """With a zone everybody's addresses move at once, so the first call may well be throttled."""
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    ec2 = Outage(local.arbiter.floating_ips, first)
-    local.arbiter = replace(local.arbiter, floating_ips=ec2)
+    ec2 = Outage(local.arbiter.providers[ELASTIC_IP], first)
+    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(claim)
     began_ms = local.now_ms
     while cluster.world.holder() != "n2" and local.now_ms - began_ms < 2 * WAY_OUT_MS:
@@ -208,8 +216,8 @@ def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
 ) -> None:
     local.settle_on_n1(cluster)
     claim, as_usual = local.n1_dies(cluster), local.arbiter
-    ec2 = Outage(as_usual.floating_ips, "RequestLimitExceeded")
-    local.arbiter = replace(as_usual, floating_ips=ec2)
+    ec2 = Outage(as_usual.providers[ELASTIC_IP], "RequestLimitExceeded")
+    local.arbiter = replace(as_usual, providers={ELASTIC_IP: ec2})
     local.hear(claim)
     local.wait(WAY_OUT_MS / 1000)
     retry_seconds = as_usual.policy.retry_delay_ms / 1000
@@ -227,8 +235,8 @@ def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
 def test_a_call_without_an_answer_may_have_moved_it(cluster: Cluster, local: Local) -> None:
     """EC2 may then refuse to put there what is there already: its documents do not say."""
     local.settle_on_n1(cluster)
-    ec2 = Unanswered(local.arbiter.floating_ips)
-    local.arbiter = replace(local.arbiter, floating_ips=ec2)
+    ec2 = Unanswered(local.arbiter.providers[ELASTIC_IP])
+    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(local.n1_dies(cluster))
     ec2.loses_answers = False
     local.hear(cluster.claims("n2", state="started"), after_seconds=WAY_OUT_MS // 1000)
@@ -250,13 +258,17 @@ class Unanswered(Outage):
         private_ip: str,
         _instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
-        if not take and self.real.locate(allocation_id):
+        if not allow_reassociation and self.real.locate(allocation_id):
             raise Ec2Error(ALREADY_ASSOCIATED, "it is with somebody", FailureKind.REJECTED)
         association_id = self.real.associate(
-            allocation_id, interface_id, private_ip, take=take, told=told
+            allocation_id,
+            interface_id,
+            private_ip,
+            allow_reassociation=allow_reassociation,
+            trust_describe=trust_describe,
         )
         if self.loses_answers:
             raise Ec2Error("ReadTimeoutError", "no answer")

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import ClusterState, Phase
+from eip_arbiter.decision.models import ELASTIC_IP, ClusterState, Phase
 from eip_arbiter.ports import Committed
 from support.cluster_driver import Cluster
 from support.fake_telemetry import Told
@@ -187,19 +187,21 @@ class Meanwhile:
     def __init__(self, local: Local, happens: Callable[[], object], *, slow: bool = False) -> None:
         self._local, self._happens, self._slow = local, [happens], slow
 
-    def associate(self, *arguments: str, take: bool = True, told: bool = False) -> str:
+    def associate(
+        self, *arguments: str, allow_reassociation: bool = True, trust_describe: bool = False
+    ) -> str:
         happens = self._happens.pop() if self._happens else lambda: None
         if self._slow:
             happens()
-        association_id = self._local.arbiter.floating_ips.associate(
-            *arguments, take=take, told=told
+        association_id = self._local.arbiter.providers[ELASTIC_IP].associate(
+            *arguments, allow_reassociation=allow_reassociation, trust_describe=trust_describe
         )
         if not self._slow:
             happens()
         return association_id
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._local.arbiter.floating_ips, name)
+        return getattr(self._local.arbiter.providers[ELASTIC_IP], name)
 
 
 class TestAnOrderBetweenGrantAndSettlement:
@@ -218,7 +220,7 @@ class TestAnOrderBetweenGrantAndSettlement:
             answers.append(local.operate(order))
 
         meanwhile = Meanwhile(local, ordered)
-        overtaken = replace(local.arbiter, floating_ips=meanwhile)
+        overtaken = replace(local.arbiter, providers={ELASTIC_IP: meanwhile})
         overtaken.on_report(claim, local.now_ms)
         (answer,) = answers
         return answer
@@ -260,7 +262,7 @@ def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_
         holders.append(cluster.holder)
 
     moving = Meanwhile(local, untagged, slow=True)
-    replace(local.arbiter, floating_ips=moving).on_report(claim, local.now_ms)
+    replace(local.arbiter, providers={ELASTIC_IP: moving}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
     local.hear(cluster.claims("n2", incarnation=3), after_seconds=60)
@@ -286,7 +288,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
             then()
 
         slow = Meanwhile(local, meanwhile, slow=True)
-        arbiter = replace(long_running(local), floating_ips=slow)
+        arbiter = replace(long_running(local), providers={ELASTIC_IP: slow})
         arbiter.on_report(claim, local.now_ms)
 
     def test_is_put_right_by_whoever_made_it(
@@ -339,7 +341,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
             called.set()
             assert late_one_is_through.wait(30)
 
-        orders = replace(local.arbiter, floating_ips=Meanwhile(local, waits))
+        orders = replace(local.arbiter, providers={ELASTIC_IP: Meanwhile(local, waits)})
         ordering = threading.Thread(
             target=lambda: answers.append(local.dispatch(order, arbiter=orders))
         )
@@ -352,7 +354,7 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
 
         late = Meanwhile(local, overtakes, slow=True)
         since = aws.journal.now()
-        replace(long_running(local), floating_ips=late).on_report(claim, local.now_ms)
+        replace(long_running(local), providers={ELASTIC_IP: late}).on_report(claim, local.now_ms)
         assert cluster.world.holder() == "n2", "the late call has taken it away"
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
         assert len(cluster.moves(since)) == 2, "its own call, and the order's"

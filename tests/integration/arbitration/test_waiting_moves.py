@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.dashboard.pages import Dashboard, picture
-from eip_arbiter.decision.models import Phase
+from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import CheckResult
 from integration.arbitration.test_races import Meanwhile, long_running
 from support.cluster_driver import Cluster
@@ -150,7 +150,7 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
         assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
 
     slow = Meanwhile(local, fail_back_and_stop, slow=True)
-    replace(long_running(local), floating_ips=slow).on_report(claim, local.now_ms)
+    replace(long_running(local), providers={ELASTIC_IP: slow}).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
 
     local.hear(cluster.claims("n1", lost=()), after_seconds=2)

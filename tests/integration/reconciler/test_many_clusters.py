@@ -9,7 +9,7 @@ import pytest
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Phase
+from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter.reconciler.loop import (
@@ -62,6 +62,11 @@ class Ec2:
     def __init__(self, code: str = "UnauthorizedOperation") -> None:
         self.code, self.asked = code, 0
 
+    @property
+    def providers(self) -> dict[str, Any]:
+        """This fake is also the provider of Elastic IPs."""
+        return {ELASTIC_IP: self}
+
     def dry_run(self, *_place: str) -> str | None:
         self.asked += 1
         if self.code == "RequestLimitExceeded":
@@ -99,7 +104,7 @@ def test_no_dry_run_begins_late_in_a_run_since_one_may_take_seconds(
         watched.calm()
         return instances()
 
-    monkeypatch.setattr(watched.watch.ec2, "dry_run", ec2.dry_run)
+    monkeypatch.setattr(watched.watch.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run)
     watched.look(1)
     monkeypatch.setattr(watched.watch.ec2, "describe_tagged_nodes", slowly)
     assert (watched.look(1)["clusters"], ec2.asked) == (1, 1)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from eip_arbiter.aws.ec2 import Kinds
+from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
@@ -53,11 +53,11 @@ def fail_over(routing: Local, cluster: Cluster, after_seconds: float = 5) -> Non
 
 def watch_of(cluster: Cluster, routing: Local) -> Reconciler:
     routing.arbiter = replace(routing.arbiter, notifier=Heard())
-    kinds = routing.arbiter.floating_ips
-    assert isinstance(kinds, Kinds)
+    providers = routing.arbiter.providers
+    assert isinstance(providers, Providers)
     return Reconciler(
         arbiter=routing.arbiter,
-        ec2=OnlyOne(routing.ec2, cluster.id, kinds),
+        ec2=OnlyOne(routing.ec2, cluster.id, providers),
         fleet_store=Forgetful(routing.dynamodb, cluster.table_name),
         gauges=lambda _: None,
     )
@@ -143,7 +143,8 @@ def test_an_address_that_is_tagged_for_another_cluster_leaves(
     watch = watch_of(overlaid, routing)
     watch.run()
     ec2.create_tags(Resources=list(tables), Tags=[{"Key": DECLARED, "Value": "another"}])
-    everything = routing.arbiter.floating_ips.scan_tags()  # type: ignore[attr-defined]
+    assert isinstance(routing.arbiter.inventory, Ec2)
+    everything = routing.arbiter.inventory.scan_tags()
     monkeypatch.setattr(watch.ec2, "scan_tags", lambda: everything)
     watch.run()
     assert overlaid.snapshot.addresses == {}
@@ -244,16 +245,16 @@ def test_a_dry_run_counts_each_table_and_tells_of_a_limit_as_such(
     aws: EmbeddedAws, overlaid: Cluster, routing: Local
 ) -> None:
     tables = settle(routing, overlaid)
-    kinds, address = routing.arbiter.floating_ips, overlaid.address
-    assert isinstance(kinds, Kinds)
+    address = overlaid.address
+    provider = routing.arbiter.providers[address.kind]
     assert len(address.allocation_id.split(",")) == len(tables)
     there = overlaid.world.nodes["n2"].interface_id
     fault = aws.faults.set("throttle", service="ec2", operation="ReplaceRoute", resource=tables[1])
     with pytest.raises(Ec2Error) as inconclusive:
-        kinds.dry_run(address.allocation_id, there, "")
+        provider.dry_run(address.allocation_id, there, "")
     assert inconclusive.value.code == "RequestLimitExceeded"
     fault.clear()
-    assert kinds.dry_run(address.allocation_id, there, "") is None
+    assert provider.dry_run(address.allocation_id, there, "") is None
 
 
 def test_a_route_that_is_gone_is_not_made_where_the_time_is_over(

@@ -58,7 +58,7 @@ class FakeStack:
     def __init__(self, steps: Sequence[Step], noise: Noise | None) -> None:
         self.now_ms, self.store, self.ec2 = NOW, MemoryStore(), DryRunFakeEc2()
         self.arbiter = Arbiter(
-            self.store, self.ec2, self.ec2, Told(), POLICY, lambda: self.now_ms, Silent()
+            self.store, self.ec2.providers, self.ec2, Told(), POLICY, lambda: self.now_ms, Silent()
         )
         self._dependencies = Dependencies(self.arbiter, self, self.ec2, sleep=self._run_next_step)
         self.exchanges: list[Any] = []

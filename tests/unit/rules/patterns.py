@@ -12,7 +12,7 @@ from itertools import product
 from typing import Any
 
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
+from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 from simulation.memory_store import MemoryStore
@@ -94,9 +94,14 @@ class _Region:
         self.where: str | None = None
 
     def associate(
-        self, _allocation: str, interface: str, *_place: str, take: bool = True, told: bool = False
+        self,
+        _allocation: str,
+        interface: str,
+        *_place: str,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
-        assert (take, told) == (True, False), "no move lasts so long here"
+        assert (allow_reassociation, trust_describe) == (True, False), "no move lasts so long here"
         self.where = interface
         return "eipassoc-1"
 
@@ -124,7 +129,7 @@ class Play:
         self._seq, self._region = 0, region
         self._arbiter = Arbiter(
             store=self.store,
-            floating_ips=region,
+            providers={ELASTIC_IP: region},
             inventory=region,
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),

@@ -78,7 +78,7 @@ def build_arbiter(
     ec2_adapter = build_ec2(settings, ec2, for_routes)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
-        floating_ips=ec2_adapter,
+        providers=ec2_adapter.providers,
         inventory=ec2_adapter,
         telemetry=telemetry,
         policy=settings.policy,

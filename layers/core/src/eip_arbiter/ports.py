@@ -280,7 +280,7 @@ class Telemetry(Protocol):
 
 
 class FloatingIps(Protocol):
-    """The calls that move an address, of whichever kind. Each raises `MoveFailedError`."""
+    """The calls that move one kind of floating IP. Each raises `MoveFailedError`."""
 
     def associate(
         self,
@@ -290,14 +290,14 @@ class FloatingIps(Protocol):
         instance_id: str = "",
         /,
         *,
-        take: bool = True,
-        told: bool = False,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
     ) -> str:
         """Puts the address there; returns the association id.
 
         `instance_id`: as `Node.sole_instance`, another name for the same place.
-        `take`: from wherever it is. Else EC2 refuses it where the address is anywhere by then.
-        `told`: what EC2's descriptions show to be done was done under this grant.
+        `allow_reassociation`: If False, EC2 refuses the call when the IP is already associated.
+        `trust_describe`: If True, Describe results are recent enough to reflect this grant.
         """
 
     def dry_run(

@@ -278,7 +278,7 @@ def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
         is_out_of_time = wish.force and arbiter.clock() - wish.case.now_ms > FORCED_DRY_RUN_MS
         try:
             if not code and not is_out_of_time:
-                code = arbiter.floating_ips.dry_run(
+                code = arbiter.providers[address.kind].dry_run(
                     address.allocation_id,
                     target.interface_id,
                     private_ip,

@@ -10,7 +10,7 @@ A failed history write is not raised either: the entry stays in the outbox until
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -71,7 +71,7 @@ class Arbiter:
     """
 
     store: Store
-    floating_ips: FloatingIps
+    providers: Mapping[str, FloatingIps]
     inventory: Inventory
     telemetry: Telemetry
     policy: Policy
@@ -335,7 +335,7 @@ class Arbiter:
             return self._tried(snapshot, address, (), soon=True) or snapshot
         started_ms = self.clock()
         try:
-            mover = Mover(self.floating_ips, self.policy, self.clock, self.ends_at_ms)
+            mover = Mover(self.providers, self.policy, self.clock, self.ends_at_ms)
             placed = mover.move(snapshot, address, look=look)
         except Ec2Error as error:
             return self._failed(snapshot, address, error)
@@ -424,7 +424,7 @@ class Arbiter:
         is called here: of two calls under one term, one could land after a later term is settled.
         """
         try:
-            found = self.floating_ips.locate(overtaken.allocation_id)
+            found = self.providers[overtaken.kind].locate(overtaken.allocation_id)
         except Ec2Error as error:
             fields = build_log_fields(snapshot, overtaken)
             self.telemetry.error(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from eip_arbiter.decision.models import Address, ClusterState, Node, Policy
@@ -47,7 +47,7 @@ class MoveResult:
 class Mover:
     """Makes EC2 agree with a grant; `clock` gives milliseconds since the epoch."""
 
-    floating_ips: FloatingIps
+    providers: Mapping[str, FloatingIps]
     policy: Policy
     clock: Callable[[], int]
     ends_at_ms: int | None = None
@@ -100,24 +100,27 @@ class Mover:
             is_elastic and address.association_id and address.interface_id != interface_id
         )
         place = address.allocation_id, interface_id, private_ip, node.instance_id_if_unambiguous
+        provider = self.providers[address.kind]
         is_its_turn = lasts_ms // self.policy.move_timeout_ms % 2 == 0
         if could_not and is_elsewhere and is_its_turn and self._take_off(address):
-            take = node.displaced_elastic_ip(address.private_ip_index) is not None
+            has_own_ip = node.displaced_elastic_ip(address.private_ip_index) is not None
             try:
-                return self.floating_ips.associate(*place, take=take, told=True)
+                return provider.associate(
+                    *place, allow_reassociation=has_own_ip, trust_describe=True
+                )
             except Ec2Error as error:
                 # It may be with this very node, by an earlier call of this move that got no answer.
                 found = self._look(address) if error.code == ALREADY_ASSOCIATED else None
                 if found and (found.interface_id, found.private_ip) == (interface_id, private_ip):
                     return found.association_id
                 raise
-        return self.floating_ips.associate(*place, told=lasts_ms >= TOLD_MS)
+        return provider.associate(*place, trust_describe=lasts_ms >= TOLD_MS)
 
     def _take_off(self, address: Address) -> bool:
         """False where the old interface has no tag: that says nothing against the new node."""
         is_off = True
         try:
-            self.floating_ips.disassociate(address.association_id or "")
+            self.providers[address.kind].disassociate(address.association_id or "")
         except Ec2Error as error:
             if error.code != UNAUTHORIZED:
                 raise
@@ -128,7 +131,7 @@ class Mover:
     def _look(self, address: Address, after_ms: int = 0) -> Association | None:
         self._check_function_time_left(address)
         try:
-            return self.floating_ips.locate(address.allocation_id, after_ms)
+            return self.providers[address.kind].locate(address.allocation_id, after_ms)
         except Ec2Error as error:
             if error.kind is not FailureKind.THROTTLED:
                 # A read changes nothing, and its failure says nothing about the target node.

@@ -60,20 +60,12 @@ if TYPE_CHECKING:
 
     from eip_arbiter.aws.routes import Ec2ClientFactory
 
-# The kinds of address that EC2 has, behind one port: an id tells by itself whose it is.
-
 
 class AddressProvider(FloatingIps, Protocol):
     """One kind: the calls that move it, and those that only look.
 
     Each call raises `MoveFailedError` if EC2 refuses it or does not answer in time.
     """
-
-    name: str
-    """As `decision.snapshot.Address.kind` has it."""
-
-    def knows(self, any_id: str) -> bool:
-        """Whether an address or association with this id is of this kind."""
 
     def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
@@ -82,76 +74,13 @@ class AddressProvider(FloatingIps, Protocol):
         """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
 
 
-class Kinds:
-    """All of them as one."""
+class Providers(dict[str, AddressProvider]):
+    """The providers that a stack has, by `Address.kind`."""
 
-    def __init__(self, *kinds: AddressProvider) -> None:
-        self._kinds = kinds
-
-    def associate(
-        self,
-        allocation_id: str,
-        interface_id: str,
-        private_ip: str,
-        instance_id: str = "",
-        *,
-        take: bool = True,
-        told: bool = False,
-    ) -> str:
-        """As `FloatingIps`."""
-        place = interface_id, private_ip, instance_id
-        return self._of(allocation_id).associate(allocation_id, *place, take=take, told=told)
-
-    def disassociate(self, association_id: str) -> None:
-        """As `FloatingIps`."""
-        self._of(association_id).disassociate(association_id)
-
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """As `FloatingIps`."""
-        return self._of(allocation_id).locate(allocation_id, after_ms)
-
-    def dry_run(
-        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
-    ) -> str | None:
-        """As `Kind`."""
-        return self._of(allocation_id).dry_run(allocation_id, interface_id, private_ip, instance_id)
-
-    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
-        """The tagged addresses of all kinds; of one cluster if it is named.
-
-        Trouble with one kind must not stop the clusters that have only others.
-
-        Raises:
-            MoveFailedError: EC2 told of none of the kinds.
-        """
-        clusters: dict[str, TaggedAddresses] = {}
-        failed: dict[str, Ec2Error] = {}
-        for kind in self._kinds:
-            try:
-                found = kind.tagged(cluster_id)
-            except Ec2Error as error:
-                failed[kind.name] = error
-                continue
-            for cluster, tagged in found.items():
-                before = clusters.get(cluster, TaggedAddresses())
-                clusters[cluster] = TaggedAddresses(
-                    (*before.addresses, *tagged.addresses),
-                    {**before.associations, **tagged.associations},
-                )
-        if len(failed) == len(self._kinds):
-            raise next(iter(failed.values()))
-        return TagScan(clusters, {kind: str(error) for kind, error in failed.items()})
-
-    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
-        """As `Kind`, of all kinds together."""
-        return [each for kind in self._kinds for each in kind.check_reachability(cluster_id)]
-
-    def _of(self, any_id: str) -> AddressProvider:
-        for kind in self._kinds:
-            if kind.knows(any_id):
-                return kind
-        text = f"{any_id} is an overlay address, and EnableOverlayIps of this stack is not true"
-        raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)
+    def __missing__(self, kind: str) -> AddressProvider:
+        """Raise `Ec2Error`, because the state can have an overlay IP that the stack cannot move."""
+        message = "the address is an overlay IP, and EnableOverlayIps of this stack is not true"
+        raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
 
 
 # Elastic IPs in EC2.
@@ -165,17 +94,11 @@ class Kinds:
 
 
 class ElasticIpProvider:
-    """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`."""
+    """Implements `ec2.AddressProvider`; each call ends within `settings.EC2_CALL_MS`."""
 
     def __init__(self, client: EC2Client, stack: str = "") -> None:
         self._client, self._stack = client, stack
         self._refused_at: dict[str, float] = {}
-
-    name = ELASTIC_IP
-
-    def knows(self, any_id: str) -> bool:
-        """Whether it is the id of an Elastic IP, or of an association of one."""
-        return any_id.startswith("eip")
 
     def associate(
         self,
@@ -184,11 +107,13 @@ class ElasticIpProvider:
         private_ip: str,
         instance_id: str = "",
         *,
-        take: bool = True,
-        told: bool = False,  # noqa: ARG002 - one call does all of it
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,  # noqa: ARG002 - one call does all of it
     ) -> str:
         """One AssociateAddress, or one by each name; EC2 takes the address off its old place."""
-        call = partial(self._call, allocation_id, private_ip, AllowReassociation=take)
+        call = partial(
+            self._call, allocation_id, private_ip, AllowReassociation=allow_reassociation
+        )
         again_until, errors = time.monotonic() + EC2_RETRY_WINDOW_SECONDS, list[Ec2Error]()
         for name in self._names(interface_id, instance_id):
             if errors and time.monotonic() > again_until:
@@ -266,7 +191,7 @@ class ElasticIpProvider:
             for cluster, found in of_cluster.items()
         }
 
-    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002 - as `Kind`
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002
         """Nothing: the whole Internet reaches an Elastic IP."""
         return []
 
@@ -366,15 +291,48 @@ def _place(interface: InstanceNetworkInterfaceTypeDef) -> tuple[int, int]:
 INSTANCES_PER_PAGE = 1000
 
 
-class Ec2(Kinds):
-    """Implements `FloatingIps`, `Inventory` and `Preflight`, for Elastic IPs and `further` kinds.
+class Ec2:
+    """Implements `Inventory` and `Ec2Reader`.
 
-    No question is asked twice, since a later report or check asks it again.
+    No Describe call is retried, because a later report or check repeats it.
+
+    Attributes:
+        providers: The provider of each kind of floating IP that the stack supports.
     """
 
-    def __init__(self, client: EC2Client, *further: AddressProvider, stack: str = "") -> None:
-        super().__init__(ElasticIpProvider(client, stack), *further)
+    def __init__(self, client: EC2Client, stack: str = "") -> None:
         self._client = client
+        self.providers = Providers({ELASTIC_IP: ElasticIpProvider(client, stack)})
+
+    def scan_tags(self, cluster_id: str | None = None) -> TagScan:
+        """The tagged addresses of all kinds; of one cluster if it is named.
+
+        Trouble with one kind must not stop the clusters that have only others.
+
+        Raises:
+            MoveFailedError: EC2 told of none of the kinds.
+        """
+        clusters: dict[str, TaggedAddresses] = {}
+        failed: dict[str, Ec2Error] = {}
+        for kind, provider in self.providers.items():
+            try:
+                found = provider.tagged(cluster_id)
+            except Ec2Error as error:
+                failed[kind] = error
+                continue
+            for cluster, tagged in found.items():
+                before = clusters.get(cluster, TaggedAddresses())
+                clusters[cluster] = TaggedAddresses(
+                    (*before.addresses, *tagged.addresses),
+                    {**before.associations, **tagged.associations},
+                )
+        if len(failed) == len(self.providers):
+            raise next(iter(failed.values()))
+        return TagScan(clusters, {kind: str(error) for kind, error in failed.items()})
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
+        """Return the reachability findings of all providers."""
+        return [each for p in self.providers.values() for each in p.check_reachability(cluster_id)]
 
     def find_sibling_interfaces(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
         """One DescribeInstances. Whoever may only tag cannot change an instance's profile."""
@@ -429,14 +387,16 @@ def build_ec2(
     `for_routes` makes the clients for routes, by the settings where it is not given. `config` is
     that of `ec2`.
     """
-    if not settings.moves_routes:
-        return Ec2(ec2, stack=settings.stack_name)
-    # Few stacks need them, and what a function imports delays its start.
-    from eip_arbiter.aws.routes import RouteProvider, build_client_factory  # noqa: PLC0415
+    adapter = Ec2(ec2, settings.stack_name)
+    if settings.moves_routes:
+        # Few stacks use overlay IPs, and every import delays the function's cold start.
+        from eip_arbiter.aws import routes  # noqa: PLC0415
 
-    make = for_routes or build_client_factory(settings.routes_role)
-    routes = RouteProvider(make(config), make(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name)
-    return Ec2(ec2, routes, stack=settings.stack_name)
+        make = for_routes or routes.build_client_factory(settings.routes_role)
+        adapter.providers[routes.ROUTE_KIND] = routes.RouteProvider(
+            make(config), make(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name
+        )
+    return adapter
 
 
 # The Availability Zones of instances, for the dashboard's picture. Nothing is decided by them.

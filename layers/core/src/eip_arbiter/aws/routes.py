@@ -285,7 +285,7 @@ NO_ROUTE = ("InvalidParameterValue", "InvalidRoute.NotFound")
 
 
 class RouteProvider:
-    """Implements `ec2_kinds.Kind`; each call ends within `settings.EC2_CALL_MS`.
+    """Implements `ec2.AddressProvider`; each call ends within `settings.EC2_CALL_MS`.
 
     `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`. The simulation replaces
     `monotonic`, `sleep` and `new_pool` to run the calls in virtual time.
@@ -304,12 +304,6 @@ class RouteProvider:
         self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
         self._client, self._looks, self._stack = client, looks, stack
 
-    name = ROUTE_KIND
-
-    def knows(self, any_id: str) -> bool:
-        """Whether an address or association with this id is a route."""
-        return any_id.startswith("rtb-")
-
     def associate(
         self,
         allocation_id: str,
@@ -317,13 +311,14 @@ class RouteProvider:
         private_ip: str,  # noqa: ARG002 - a route leads to an interface
         instance_id: str = "",  # noqa: ARG002 - and needs no permission for it
         *,
-        take: bool = True,  # noqa: ARG002 - a route is never with nobody
-        told: bool = False,
+        allow_reassociation: bool = True,  # noqa: ARG002 - a route is never with nobody
+        trust_describe: bool = False,
     ) -> str:
         """Has each table lead to the interface, all side by side.
 
         It is done once EC2 has answered for each of them. Nothing waits until its descriptions
-        agree, since they are late. For the same reason a table is left out only if `told`.
+        agree, since they are late. For the same reason, a table is skipped only with
+        `trust_describe`.
 
         Raises:
             MoveFailedError: names each table that does not lead there; the others do.
@@ -331,7 +326,7 @@ class RouteProvider:
         place, ends = RouteSet.of(allocation_id), self._monotonic() + EC2_CALL_MS / 1000
         try:
             elsewhere = self._elsewhere(place, interface_id)
-            left, make = elsewhere if told else place.tables, True
+            left, make = elsewhere if trust_describe else place.tables, True
         except Ec2Error as unseen:
             if unseen.is_permanent:
                 raise Ec2Error(ROUTES_NOT_CHANGED, str(unseen), FailureKind.REJECTED) from unseen

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from eip_arbiter.decision.models import Node
-from eip_arbiter.ports import TagScan
+from eip_arbiter.ports import FloatingIps, TagScan
 
 CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")
 """Problem severities, worst first: the service is down; a failover may not work; informational."""
@@ -171,10 +171,9 @@ class Ec2Reader(Protocol):
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
         """The cluster and the facts of all tagged instances, by instance id."""
 
-    def dry_run(
-        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
-    ) -> str | None:
-        """Make a dry run; see `FloatingIps.dry_run`."""
+    @property
+    def providers(self) -> Mapping[str, FloatingIps]:
+        """The provider of each `Address.kind`. Health checks use it only for dry runs."""
 
     def check_reachability(self, cluster_id: str) -> Sequence[tuple[str, bool]]:
         """Who reaches the addresses by routes, in sentences, each with whether that is fine."""

@@ -158,7 +158,7 @@ DRY_RUNS_PER_MINUTE = 60
 
 def _dry_run(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
     private_ip = node.private_ip(address.private_ip_index)
-    return ec2.dry_run(
+    return ec2.providers[address.kind].dry_run(
         address.allocation_id, node.interface_id, private_ip, node.instance_id_if_unambiguous
     )
 
