@@ -298,7 +298,7 @@ def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
 
 
 def palette(theme: str) -> dict[str, str]:
-    (block,) = re.findall(rf"^\.{re.escape(theme)}{{(--[^}}]*)", STYLE, re.MULTILINE)
+    (block,) = re.findall(rf"(?:^|}})\.{re.escape(theme)}{{(--[^}}]*)", STYLE)
     return dict(re.findall(r"--(\w+):(#[0-9a-f]{6})", block))
 
 

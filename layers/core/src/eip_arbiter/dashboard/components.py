@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import html
 import json
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from eip_arbiter.decision.context import RuleContext
@@ -43,8 +45,7 @@ def table(
 # The widget's look: one stylesheet, and the frame that every page of it has.
 #
 # CloudWatch cleans what it is given, so the stylesheet comes second: a cleaner that parses HTML as
-# a document would lose one that comes first. All of it is below `.eip`, since nobody says whether a
-# widget's styles stay its own. The console paints the background.
+# a document would lose one that comes first.
 
 TONES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 FAILOVERS = {
@@ -54,104 +55,9 @@ FAILOVERS = {
     "manual": ("warn", "manual only"),
 }
 
-STYLE = """
-.eip{--ink:#16191f;--dim:#5a6572;--line:#dfe3e8;--soft:#f4f6f8;--back:#ffffff;--blue:#0966c2;
---good:#1b7a2f;--warn:#8a5a00;--bad:#c4150c;--on:#ffffff}
-.eip.dark{--ink:#e6e9ec;--dim:#a3adb9;--line:#354252;--soft:#182637;--back:#0f1b2a;
---blue:#7cb8f2;--good:#5fc873;--warn:#e8b64c;--bad:#ff8a80;--on:#0f1b2a}
-.eip{container-type:inline-size;font:14px/1.45 system-ui,sans-serif;color:var(--ink);
-padding:4px 8px;overflow-wrap:anywhere}
-.eip *{box-sizing:border-box}
-.eip h2{font-size:20px;line-height:1.2;margin:0;font-weight:650;color:var(--ink)}
-.eip h3{font-size:14px;margin:0 0 8px;font-weight:650;color:var(--ink)}
-.eip p{margin:4px 0}
-.eip ul,.eip ol{margin:4px 0;padding:0;list-style:none}
-.eip li+li{margin-top:4px}
-.eip .sr{position:absolute;width:1px;height:1px;overflow:hidden;clip-path:inset(50%)}
-.eip .thin{white-space:nowrap}
-
-.eip .dim{color:var(--dim)}.eip .good{color:var(--good)}
-.eip .warn{color:var(--warn)}.eip .bad{color:var(--bad)}
-.eip .state{font-weight:600}
-.eip .state::before{content:"";display:inline-block;width:9px;height:9px;border-radius:50%;
-margin-right:6px;background:currentColor}
-.eip .warn.state::before{border-radius:2px;transform:rotate(45deg) scale(.85)}
-.eip .bad.state::before{border-radius:1px}
-
-.eip button{font:inherit;font-weight:600;cursor:pointer;border:1px solid var(--blue);
-border-radius:6px;color:var(--blue);background:none;padding:6px 14px;min-height:34px}
-.eip .main button{background:var(--blue);color:var(--on)}
-.eip .link button{border:0;padding:0;min-height:0;text-align:left;overflow-wrap:anywhere}
-.eip .link button:hover{text-decoration:underline}
-.eip button:focus-visible,.eip summary:focus-visible{outline:2px solid var(--blue);
-outline-offset:2px}
-.eip .press{display:flex;flex-wrap:wrap;gap:8px;margin-top:10px}
-
-.eip .head{display:flex;flex-wrap:wrap;align-items:baseline;gap:4px 18px;margin:2px 0 10px}
-.eip .end{margin-left:auto}
-.eip .count b{font-size:20px;margin-right:5px}
-.eip .note{border-left:3px solid currentColor;background:var(--soft);padding:8px 12px;
-margin:0 0 10px;display:flex;flex-wrap:wrap;align-items:center;gap:6px 14px}
-.eip .note .say{color:var(--ink);flex:1 1 300px}
-.eip .cols{display:flex;flex-wrap:wrap;gap:14px;margin:0 0 14px}
-.eip .box{flex:1 1 340px;min-width:0;border:1px solid var(--line);border-radius:8px;
-padding:12px 14px}
-.eip .whole{flex-basis:100%}
-.eip code{font:13px ui-monospace,monospace;user-select:all}
-.eip>.box{margin:0 0 14px}
-.eip .why{color:var(--dim);padding-left:15px}
-
-.eip table{border-collapse:collapse;width:100%;font-size:13px;background:none}
-.eip .even{table-layout:fixed}
-.eip th{text-align:left;font-weight:600;color:var(--ink)}
-.eip thead th{color:var(--dim)}
-@media(min-width:900px){.eip thead th{white-space:nowrap}}
-.eip th,.eip td{padding:5px 14px 5px 0;border:0;border-bottom:1px solid var(--line);
-vertical-align:top;background:none}
-.eip td:last-child,.eip th:last-child{padding-right:0}
-.eip td .state{white-space:nowrap}
-.eip .id{color:var(--dim);font-weight:400;white-space:nowrap}
-.eip summary{cursor:pointer;padding:8px 0;font-weight:600}
-
-.eip svg{display:block;width:100%;height:auto;margin:0 auto}
-.eip svg text{fill:var(--ink);font:13px system-ui,sans-serif}
-.eip svg .t-dim{fill:var(--dim)}.eip svg .t-good{fill:var(--good)}
-.eip svg .t-warn{fill:var(--warn)}.eip svg .t-bad{fill:var(--bad)}
-.eip svg .name{font-weight:600;font-size:14px}
-.eip svg .node{fill:var(--soft);stroke:var(--line);stroke-width:1.5}
-.eip svg .good,.eip svg .warn,.eip svg .bad{stroke:currentColor}
-.eip svg .pill{fill:var(--blue)}
-.eip svg .on{fill:var(--on);font-weight:600;text-anchor:middle}
-.eip svg path{fill:none;stroke:var(--dim);stroke-width:1.5}
-.eip svg .sees{stroke:var(--good)}
-.eip svg .cut{stroke:var(--bad);stroke-dasharray:3 4}
-.eip svg .lost{stroke-dasharray:2 4}
-
-.eip .time{display:flex;margin-top:10px}
-.eip .time li{flex:1 1 0;margin:0;padding:14px 12px 0 0;position:relative;
-border-top:2px solid var(--line)}
-.eip .time li:last-child{flex:0 1 auto;border-color:transparent}
-.eip .time li::before{content:"";position:absolute;left:0;top:-6px;width:10px;height:10px;
-border-radius:50%;background:var(--blue)}
-
-@container (max-width:640px){
-.eip .end{margin-left:0}
-.eip .fold thead{position:absolute;clip-path:inset(50%)}
-.eip .fold tr{display:flex;flex-wrap:wrap;gap:2px 12px;padding:8px 0;
-border-bottom:1px solid var(--line)}
-.eip .fold td,.eip .fold th{border:0;padding:0}
-.eip .fold td:empty{display:none}
-.eip .fold .all{flex:1 1 100%}
-.eip .fold .over::before{content:"failover "}
-.eip .fold .heard::before{content:"reported "}
-.eip .fold .pcmk::before{content:"Pacemaker "}
-.eip .time{display:block}
-.eip .time li,.eip .time li:last-child{border:0;border-left:2px solid var(--line);
-padding:0 0 12px 16px}
-.eip .time li::before{left:-6px;top:4px}
-.eip .press button{min-height:44px}
-}
-"""
+# Every page embeds the stylesheet, so comments and optional whitespace are removed from it.
+_CSS_PADDING = re.compile(r"/\*.*?\*/|;\s*(?=})|\n\s*| (?={)|(?<=[:,]) ", re.DOTALL)
+STYLE = _CSS_PADDING.sub("", Path(__file__).with_name("style.css").read_text(encoding="utf-8"))
 
 
 def frame(*children: str, dark: bool) -> Element:
