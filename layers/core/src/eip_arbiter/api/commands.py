@@ -118,9 +118,8 @@ def silence(deps: Dependencies, fields: Payload) -> dict[str, Any]:
     deps.fleet.save_silences(snapshot.cluster_id, {**over, key: until_ms})
     sentence = f"{key} is silenced {f'until {format_time(until_ms)}' if until_ms else 'no longer'}"
     facts = HistoryFacts(by=fields.by)
-    deps.arbiter.write_history(
-        [history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)]
-    )
+    entry = history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)
+    deps.arbiter.write_history([entry])
     return {"outcome": "ok", "until_ms": until_ms or None, "message": sentence}
 
 
@@ -149,9 +148,8 @@ def remove_node(deps: Dependencies, fields: Payload) -> dict[str, Any]:
     read_set = get_report_versions(snapshot, [node.instance_id])
     after = require_committed(deps.arbiter.store.write(snapshot, removed, read_set, line))
     after = deps.arbiter.flush_outbox(after)
-    deps.arbiter.discovery.save_membership(
-        after, membership.remove_terminated(after, (node.instance_id,))
-    )
+    members = membership.remove_terminated(after, (node.instance_id,))
+    deps.arbiter.discovery.save_membership(after, members)
     return {"outcome": "removed", "message": sentence}
 
 
@@ -175,38 +173,33 @@ def leave(deps: Dependencies, fields: Payload) -> dict[str, Any]:
         raise ConflictError("the state changed meanwhile and nothing was done; ask again")
     sentence = f"{cluster} has left the arbiter"
     facts = HistoryFacts(by=fields.by)
-    deps.arbiter.write_history(
-        [history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)]
-    )
+    entry = history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)
+    deps.arbiter.write_history([entry])
     return {"outcome": "removed", "known": True, "message": sentence}
 
 
 def ends_at_ms(fields: Payload, now_ms: int, most_days: int) -> int:
     """When a pause or a silence ends: in so many `minutes`, or at a time with its zone."""
-    by_time, by_minutes = fields.has("until"), fields.has("minutes")
-    if not by_time:
+    has_until, has_minutes = fields.has("until"), fields.has("minutes")
+    if not has_until:
         return now_ms + 60_000 * fields.whole("minutes", 1, most_days * 24 * 60)
-    if by_minutes:
+    if has_minutes:
         fields.wrong("until is given beside minutes: only one can say when it ends")
         return now_ms
-    value = fields.payload["until"]
+    prefix = f"until is {format_untrusted(fields.payload['until'])}"
     try:
-        at = datetime.fromisoformat(value)
+        at = datetime.fromisoformat(fields.payload["until"])
     except (TypeError, ValueError):
         at = None
     if at is None or at.tzinfo is None:
         lack = ", which has no zone" if at else ""
-        fields.wrong(f"until is {format_untrusted(value)}{lack}: it is a time like {A_TIME}")
+        fields.wrong(f"{prefix}{lack}: it is a time like {A_TIME}")
         return now_ms
     until_ms = int(at.timestamp() * 1000)
     if until_ms <= now_ms:
-        fields.wrong(
-            f"until is {format_untrusted(value)}, which is past: it is {format_timestamp(now_ms)} now"
-        )
+        fields.wrong(f"{prefix}, which is past: it is {format_timestamp(now_ms)} now")
     elif until_ms > now_ms + most_days * DAY_MS:
-        fields.wrong(
-            f"until is {format_untrusted(value)}, which is more than {most_days} days ahead"
-        )
+        fields.wrong(f"{prefix}, which is more than {most_days} days ahead")
     return until_ms
 
 
@@ -235,7 +228,7 @@ def _refuse_while_needed(snapshot: ClusterState, gone: Collection[str], now_ms: 
         )
     if silent := [n.name for n in nodes if n.name not in gone and n.instance_id not in gone]:
         raise RefusedError(
-            f"Pacemaker on {join_names(silent)} may still need the arbiter: the agent is silent, and "
-            f"has not said that it left. Type there: {_ON_NODES}. If you have done so, or a node "
-            f"is gone permanently, add: {' '.join(f'--gone {name}' for name in silent)}"
+            f"Pacemaker on {join_names(silent)} may still need the arbiter: the agent is silent, "
+            f"and has not said that it left. Type there: {_ON_NODES}. If you have done so, or a "
+            f"node is gone permanently, add: {' '.join(f'--gone {name}' for name in silent)}"
         )

@@ -22,9 +22,8 @@ from eip_arbiter.api.requests import (
     load_cluster,
     require_committed,
 )
-from eip_arbiter.arbitration import history as narrating
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.arbitration.history import describe_address
+from eip_arbiter.arbitration.history import describe_address, describe_placement
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
@@ -73,10 +72,8 @@ def request_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
         _ask_ec2(deps.arbiter, wish)
         if wish.dry_run:
             lifts = f"lift the bans, failures and standby of {wish.target.name}, start the service"
-            does = (
-                f"Pacemaker would {f'{lifts} there, and ' if wish.force else ''}move {wish.route}"
-            )
-            return wish.answer_dry_run(does)
+            first = f"{lifts} there, and " if wish.force else ""
+            return wish.answer_dry_run(f"Pacemaker would {first}move {wish.route}")
         try:
             after = _accept(deps.arbiter, fields.verb, wish, wanted)
         except StoreError as error:
@@ -115,9 +112,8 @@ def cancel(deps: Dependencies, fields: Payload) -> dict[str, Any]:
         by=fields.by,
         reason=reason + author,
     )
-    deps.arbiter.reconcile_after_command(
-        require_committed(deps.arbiter.write_request(case, None, "cancel", said + author, facts))
-    )
+    written = deps.arbiter.write_request(case, None, "cancel", said + author, facts)
+    deps.arbiter.reconcile_after_command(require_committed(written))
     follows = "if Pacemaker is already moving the service, the address follows it"
     follows += " after `resume`" if case.is_paused else ""
     return {"outcome": "canceled", "request": standing.id, "message": f"{said}; {follows}"}
@@ -151,7 +147,7 @@ def move_ip(deps: Dependencies, fields: Payload) -> dict[str, Any]:
             )
     moved = [find_address(snapshot, resource) for resource in resources]
     is_done = all((a.holder, a.phase) == (target.instance_id, Phase.SETTLED) for a in moved)
-    where = "; ".join(narrating.describe_placement(snapshot, address) for address in moved)
+    where = "; ".join(describe_placement(snapshot, address) for address in moved)
     return wish.answer("moved" if is_done else "accepted", where)
 
 
@@ -175,11 +171,9 @@ class _MoveRequest:
 
     @property
     def route(self) -> str:
-        what, holder = (
-            " and ".join(map(describe_address, self.case.group)),
-            self.case.address.holder,
-        )
-        return f"{what} from {self.case.node_name(holder)} to {self.target.name}"
+        addresses = " and ".join(map(describe_address, self.case.group))
+        source = self.case.node_name(self.case.address.holder)
+        return f"{addresses} from {source} to {self.target.name}"
 
     @property
     def facts(self) -> HistoryFacts:
@@ -196,7 +190,7 @@ class _MoveRequest:
 
 def _case(arbiter: Arbiter, fields: Payload) -> RuleContext:
     """Reads the last fields of a request, and the state of the address that they name."""
-    resource = fields.resource()
+    resource = fields.name("resource", "Pacemaker's resource", "")
     snapshot = load_cluster(arbiter.store, fields)
     return RuleContext(snapshot, find_address(snapshot, resource), arbiter.policy, arbiter.clock())
 
@@ -205,12 +199,12 @@ def _is_known(case: RuleContext, wanted: FailoverRequest) -> bool:
     """Whether this very order was given before; refuses another one under its id."""
     marks = [mark for address in case.group for mark in address.ended_requests]
     marks += [address.request.fingerprint for address in case.group if address.request]
-    if wanted.fingerprint not in marks and any(
-        mark.startswith(fingerprint_prefix(wanted.id)) for mark in marks
-    ):
+    is_id_used = any(mark.startswith(fingerprint_prefix(wanted.id)) for mark in marks)
+    if is_id_used and wanted.fingerprint not in marks:
         raise RefusedError(
-            f"request_id {wanted.id} was given to another order of {describe_address(case.address)}: it only "
-            "repeats the same target and force, so give this order an id of its own"
+            f"request_id {wanted.id} was given to another order of "
+            f"{describe_address(case.address)}: it only repeats the same target and force, "
+            "so give this order an id of its own"
         )
     return wanted.fingerprint in marks
 
@@ -222,9 +216,8 @@ def _refuse_order(wish: _MoveRequest, holder: str) -> None:
         raise RefusedError(f"{held_by} holds {describe_address(case.address)}, not {holder}")
     if rules.is_group_served_by(case, target) and case.request_address.request is None:
         raise RefusedError(f"{target.name} holds {case.address.ip} already")
-    if why := rules.target_refusal_reason(case, target, force=True) or readiness.unreachable_reason(
-        case, target
-    ):
+    refusal = rules.target_refusal_reason(case, target, force=True)
+    if why := refusal or readiness.unreachable_reason(case, target):
         way = "if the service runs there without Pacemaker, `move-ip` brings the address"
         raise RefusedError(f"{target.name} {why}, so it cannot take over; {way}")
     # The ban for a refused start is ours, and the order ends it.
@@ -232,11 +225,8 @@ def _refuse_order(wish: _MoveRequest, holder: str) -> None:
     for each in () if wish.force else map(case.for_address, case.group):
         stopped = None if is_refused else readiness.cannot_run_reason(each, target)
         if why := rules.target_refusal_reason(each, target, force=False) or stopped:
-            raise RefusedError(
-                f"{target.name} {why}",
-                RefusalCode.FORCE_REQUIRED,
-                hint="`force` tries to overcome that",
-            )
+            hint = "`force` tries to overcome that"
+            raise RefusedError(f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint=hint)
 
 
 def _refuse_move(case: RuleContext, wish: _MoveRequest) -> None:
@@ -253,9 +243,8 @@ def _refuse_move(case: RuleContext, wish: _MoveRequest) -> None:
     gone = liveness.shutdown_state(target)
     why = f"is {gone}, says EC2" if gone else case.unsuitable_reason(target)
     if why and not wish.force:
-        raise RefusedError(
-            f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint="`force` moves it all the same"
-        )
+        hint = "`force` moves it all the same"
+        raise RefusedError(f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint=hint)
 
 
 def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
@@ -270,9 +259,8 @@ def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
     target = wish.target
     for address in wish.case.group:
         index = address.private_ip_index
-        code = (
-            f"it {lacks}" if (lacks := target.interface_problem(index)) and index is None else None
-        )
+        lacks = target.interface_problem(index)
+        code = f"it {lacks}" if lacks and index is None else None
         # Pacemaker may bring a missing private address along, which only a person can know.
         private_ip = target.private_ip(0 if lacks else index)
         is_out_of_time = wish.force and arbiter.clock() - wish.case.now_ms > FORCED_DRY_RUN_MS
@@ -289,8 +277,8 @@ def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
                 code = error.code
             elif not wish.force:
                 raise RefusedError(
-                    f"EC2 gave no definite response to a dry run of moving {describe_address(address)} to "
-                    f"{target.name}: {error.code}",
+                    "EC2 gave no definite response to a dry run of moving "
+                    f"{describe_address(address)} to {target.name}: {error.code}",
                     RefusalCode.DRY_RUN_INCONCLUSIVE,
                     hint="nothing was done. Try again, or use `force`",
                 ) from error
@@ -329,18 +317,19 @@ def _wait_for_outcome(
     while _stands(snapshot, order) and deps.arbiter.clock() < until_ms:
         deps.sleep(LOOK_SECONDS)
         with contextlib.suppress(StoreError):
-            snapshot = _reconcile_if_silent(
-                deps.arbiter, deps.arbiter.store.read(snapshot.cluster_id) or snapshot
-            )
+            latest = deps.arbiter.store.read(snapshot.cluster_id) or snapshot
+            snapshot = _reconcile_if_silent(deps.arbiter, latest)
     address = snapshot.addresses.get(resource)
-    where = (
-        narrating.describe_placement(snapshot, address) if address else f"{resource} has no address"
-    )
+    where = describe_placement(snapshot, address) if address else f"{resource} has no address"
     if _stands(snapshot, order):
         now = replace(case, state=snapshot, address=address or case.address)
         sentence = f"{describe_progress(now, order)}; {where}"
         return {"outcome": "accepted", "progress": _progress(now, order), "message": sentence}
-    end = _find_end(deps, snapshot, order)
+    entries = list(reversed(snapshot.outbox))
+    with contextlib.suppress(StoreError):
+        entries += deps.fleet.read_history(snapshot.cluster_id, LINES)
+    # The entries are sorted newest first.
+    end = next((entry.facts for entry in entries if entry.facts.ended_request_id == order.id), None)
     if end is None or end.request_outcome is None:
         return {"outcome": "unknown", "message": f"the order is over, see `history`; {where}"}
     outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
@@ -362,21 +351,10 @@ def _progress(case: RuleContext, order: FailoverRequest) -> dict[str, Any]:
     """Return the state of a pending request as fields, so that a client can detect changes."""
     target = case.state.nodes.get(order.target)
     reported = target.report.request if target and target.report else None
+    nodes = case.state.verified_nodes.values()
     return {
         "state": reported.state if reported else "pending",
-        "resource_states": {
-            n.name: case.resource_state(n) for n in case.state.verified_nodes.values()
-        },
+        "resource_states": {node.name: case.resource_state(node) for node in nodes},
         "active_node": case.holder.name if case.holder else None,
         "phase": case.address.phase.value,
     }
-
-
-def _find_end(
-    deps: Dependencies, snapshot: ClusterState, order: FailoverRequest
-) -> HistoryFacts | None:
-    """Return the facts of the newest history entry that ends this request."""
-    entries = list(reversed(snapshot.outbox))
-    with contextlib.suppress(StoreError):
-        entries += deps.fleet.read_history(snapshot.cluster_id, LINES)
-    return next((e.facts for e in entries if e.facts.ended_request_id == order.id), None)

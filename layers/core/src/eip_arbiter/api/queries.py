@@ -19,7 +19,7 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, HistoryEntry, Node
 from eip_arbiter.health import readiness
 from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, CheckResult
-from eip_arbiter.health.problems import AddressHealth, ClusterHealth, HealthChecker
+from eip_arbiter.health.problems import AddressHealth, ClusterHealth
 from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
@@ -52,16 +52,7 @@ def list_clusters(deps: Dependencies, fields: Payload) -> dict[str, Any]:
     first = f"{worst.message} " if worst and worst.problems else ""
     return {
         "outcome": "ok",
-        "clusters": [
-            {
-                **format_summary(cluster),
-                "nodes": len(cluster.state.verified_nodes) if cluster.state else 0,
-                "request": next(
-                    filter(None, (_format_request(a.context) for a in cluster.addresses)), None
-                ),
-            }
-            for cluster in fleet.clusters[:limit]
-        ],
+        "clusters": [_format_list_entry(cluster) for cluster in fleet.clusters[:limit]],
         "omitted": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
         "message": first + totals if worst else "No cluster has reported yet.",
     }
@@ -135,18 +126,17 @@ def run_doctor(deps: Dependencies, fields: Payload) -> dict[str, Any]:
     """
     snapshot = load_cluster(deps.arbiter.store, fields)
     seen = deps.fleet.read_last_check(snapshot.cluster_id)
-    judge, ec2 = deps.checker, deps.ec2
-    until_ms = judge.clock() + ASKING_MS
-    asking = DryRunBudget(ec2, MOST_CALLS, lambda: judge.clock() <= until_ms)
+    until_ms = deps.arbiter.clock() + ASKING_MS
+    asking = DryRunBudget(deps.ec2, MOST_CALLS, lambda: deps.arbiter.clock() <= until_ms)
     found, routes = TagScan(), list[tuple[str, bool]]()
     try:
-        found = ec2.scan_tags()
-        seen = _looked(judge, snapshot, found, asking, seen)
+        found = deps.ec2.scan_tags()
+        seen = _looked(deps, snapshot, found, asking, seen)
         if not asking.error_code:
-            routes = list(ec2.check_reachability(snapshot.cluster_id))
+            routes = list(deps.ec2.check_reachability(snapshot.cluster_id))
     except Ec2Error as error:
         asking.error_code = error.code
-    cluster = judge.check_cluster(snapshot, seen)
+    cluster = deps.checker.check_cluster(snapshot, seen)
     checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
     checks += _to_tag(snapshot, seen)
     if asking.error_code:
@@ -183,6 +173,12 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     }
 
 
+def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
+    nodes = len(cluster.state.verified_nodes) if cluster.state else 0
+    requests = filter(None, (_format_request(address.context) for address in cluster.addresses))
+    return {**format_summary(cluster), "nodes": nodes, "request": next(requests, None)}
+
+
 def _format_address(served: AddressHealth) -> dict[str, Any]:
     case, address = served.context, served.context.address
     decision = decide(case.state, address.resource, case.policy, case.now_ms)
@@ -209,11 +205,13 @@ def _format_request(case: RuleContext) -> dict[str, Any] | None:
     order = case.request_address.request
     if order is None:
         return None
-    times = {
+    return {
+        "id": order.id,
+        "target": case.node_name(order.target),
+        "force": order.force,
         "issued": format_timestamp(order.issued_at_ms),
         "until": format_timestamp(order.until_ms),
     }
-    return {"id": order.id, "target": case.node_name(order.target), "force": order.force, **times}
 
 
 def _format_node(case: RuleContext, node: Node) -> dict[str, Any]:
@@ -266,22 +264,18 @@ def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
     decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
     to = decision.holder if isinstance(decision, Grant) else None
     # Where another standby is fit, what speaks against the others is not the reason.
-    unfit = sorted(
-        outlook.node_reasons, key=lambda instance: instance not in outlook.blocking_nodes
-    )
+    unfit = sorted(outlook.node_reasons, key=lambda node_id: node_id not in outlook.blocking_nodes)
     why_not = [
         *([f"{case.state.cluster_id} is paused"] if case.is_paused else []),
         *filter(None, [outlook.reason, served.outage and served.outage.reason]),
         *(f"{case.node_name(instance)} {outlook.node_reasons[instance]}" for instance in unfit),
     ]
     # First what comes of it, for whoever reads no further. A move under way goes on first.
-    nobody = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.message
-    but = (
-        f", but {case.node_name(to)} {outlook.node_reasons[to]}"
-        if to and to in outlook.node_reasons
-        else ""
-    )
-    comes = f"{it} moves to {case.node_name(to)}{but}" if to else nobody
+    comes = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.message
+    if to:
+        comes = f"{it} moves to {case.node_name(to)}"
+        if to in outlook.node_reasons:
+            comes += f", but {case.node_name(to)} {outlook.node_reasons[to]}"
     return {
         **answer,
         "to": case.node_name(to) if to else None,
@@ -326,10 +320,8 @@ def _claimed(
     """The cluster as it will be when the next node claims and the failed node has been silent."""
     nodes = dict(case.state.nodes)
     for node in readiness.list_standby_nodes(case):
-        report, is_unable = (
-            node.report,
-            case.cannot_take_over_reason(node) or readiness.cannot_run_reason(case, node),
-        )
+        report = node.report
+        is_unable = case.cannot_take_over_reason(node) or readiness.cannot_run_reason(case, node)
         is_next = node.name in next_names if next_names else not is_unable
         if report is None or not is_next or readiness.unreachable_reason(case, node):
             continue
@@ -348,24 +340,19 @@ def _claimed(
 
 
 def _looked(
-    judge: HealthChecker,
-    snapshot: ClusterState,
-    found: TagScan,
-    asking: DryRunBudget,
-    seen: CheckResult,
+    deps: Dependencies, state: ClusterState, found: TagScan, asking: DryRunBudget, seen: CheckResult
 ) -> CheckResult:
-    now_ms = judge.clock()
+    now_ms = deps.arbiter.clock()
     try:
-        waits = plan_sync(snapshot, found.for_cluster(snapshot).addresses).tag_errors
+        waits = plan_sync(state, found.for_cluster(state).addresses).tag_errors
     except ReportRejected as refused:
         waits = (str(refused),)
-    words: Mapping[str, Any] = {
-        name: asking.check_address(
-            RuleContext(snapshot, address, judge.policy, now_ms), found, seen.ec2.get(name)
-        )
-        for name, address in snapshot.addresses.items()
-    }
-    return replace(seen, tag_errors=waits, ec2={name: word for name, word in words.items() if word})
+    findings = {}
+    for name, address in state.addresses.items():
+        context = RuleContext(state, address, deps.arbiter.policy, now_ms)
+        if finding := asking.check_address(context, found, seen.ec2.get(name)):
+            findings[name] = finding
+    return replace(seen, tag_errors=waits, ec2=findings)
 
 
 def _to_tag(snapshot: ClusterState, seen: CheckResult) -> Iterator[Check]:
@@ -385,10 +372,8 @@ def _fine(
 ) -> Iterator[Check]:
     """What is no problem, for whoever wants to know what was looked at."""
     for served in cluster.addresses:
-        case, it = (
-            served.context,
-            f"{served.context.address.ip} ({served.context.address.resource})",
-        )
+        case = served.context
+        it = f"{case.address.ip} ({case.address.resource})"
         if case.holder and served.running_nodes == [case.holder.name] and not served.outage:
             yield "address", True, f"{case.holder.name} has {it} and runs the service."
         for node in list_standby_nodes(case) if served.failover != "no" and was_asked else ():
@@ -399,8 +384,7 @@ def _fine(
     met = "The nodes have met, so a copy of one gets no address."
     apart = "No two nodes have met yet, so each instance with the tag may get an address."
     yield "members", True, met if snapshot.membership.members else apart
-    for each in (
-        address for address in found.for_cluster(snapshot).addresses if address.stack_tag_advice
-    ):
-        risk = f"A second stack could take {each.ip}."
-        yield "stack", True, f"{risk} To prevent that: {each.stack_tag_advice}"
+    for address in found.for_cluster(snapshot).addresses:
+        if address.stack_tag_advice:
+            risk = f"A second stack could take {address.ip}."
+            yield "stack", True, f"{risk} To prevent that: {address.stack_tag_advice}"

@@ -140,10 +140,6 @@ class Payload:
         self._is_wrong(name, "it is a list of names")
         return []
 
-    def resource(self) -> str:
-        """Pacemaker's resource whose address is meant, "" where it is left out."""
-        return self.name("resource", "Pacemaker's resource", "")
-
     @property
     def by(self) -> str:
         """The operator's name for the history, or "". `said` validates the field."""
