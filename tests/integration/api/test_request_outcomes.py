@@ -30,7 +30,7 @@ def ask(cluster: Cluster, local: Local) -> Ask:
             if coming:
                 local.hear(coming.pop(0), after_seconds=0)
 
-        return "{outcome}: {sentence}".format(**local.dispatch(request, "ops-1", sleep=sleep))
+        return "{outcome}: {message}".format(**local.dispatch(request, "ops-1", sleep=sleep))
 
     return invoke
 

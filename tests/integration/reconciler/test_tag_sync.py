@@ -6,9 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from eip_arbiter.api.commands import leave
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
@@ -206,8 +204,7 @@ class TestAnAddress:
         tag(ec2, self.allocation(watched), RESOURCE_TAG, "vip")
         watched.look(600)
         assert set(cluster.snapshot.addresses) == {"eip"}
-        table = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-        leave(local.arbiter, table, {"cluster": cluster.id, "gone": ["n1", "n2"]})
+        local.dispatch({"action": "leave", "cluster": cluster.id, "gone": ["n1", "n2"]})
         local.hear(cluster.stands_by("n2", incarnation=2))
         watched.look(1)
         assert set(cluster.snapshot.addresses) == {"vip"}
