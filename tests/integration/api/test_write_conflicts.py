@@ -88,3 +88,18 @@ def test_it_gives_up_where_others_never_cease(cluster: Cluster, local: Local) ->
     with pytest.raises(RefusedError, match="the state changed meanwhile and nothing was done"):
         asked_while_busy(local, cluster, TRIES, {"action": "failover", "target": "n2"})
     assert cluster.holder == "n1"
+
+
+def test_tombstone_covers_a_report_that_arrives_while_its_node_is_removed(
+    cluster: Cluster, local: Local
+) -> None:
+    local.settle_on_n1(cluster)
+    late = cluster.stands_by("n2")
+    store = BusyStore(local, cluster, rivals=1)
+    store.rival = lambda: local.arbiter.store.record_report(late, local.now_ms)
+
+    request = {"action": "remove-node", "node": "n2"}
+    arbiter = replace(local.arbiter, store=store)
+    local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
+
+    assert cluster.snapshot.tombstones[late.instance_id].seq == late.seq

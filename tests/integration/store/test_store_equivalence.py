@@ -46,7 +46,7 @@ STEPS = {
     "pause": 1,
     "forget": 1,
     "tell": 2,
-    "readdress": 1,
+    "sync_addresses": 1,
     "read": 1,
     "history": 1,
 }
@@ -135,7 +135,7 @@ class Twins:
         store.register(self.cluster_id, node, addresses)
         return store.read(self.cluster_id)
 
-    def readdress(self, store: Store, number: int, state: Any) -> Any:
+    def sync_addresses(self, store: Store, number: int, state: Any) -> Any:
         snapshot = self._old(self._again(state))
         if snapshot is None:
             return None
