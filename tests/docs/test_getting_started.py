@@ -162,7 +162,7 @@ def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
     done = terminal.run(install.text + typed.text)
     assert done.returncode == 0, done.stdout + done.stderr + terminal.log.read_text()
     status, _, afterwards = done.stdout.partition("\nserved by n2 ")
-    assert "\nweb is ok: n1 serves it" in status, done.stdout
+    assert "\nweb is ok: the service is running on n1" in status, done.stdout
     assert re.search(r"\(eip\) +n1 ", status)
     assert re.search(r"^ok +address +n2 has ", afterwards, re.MULTILINE), done.stdout
     assert "R020" in afterwards, "the history names the rule by which it followed"

@@ -58,7 +58,7 @@ VARIANTS = {
     "missing resource": "Pacemaker has no resource eip",
     "completed request": "served by n2: order ops-1 ends: served by n2 after 1.0 s",
     "rule prefix": "failover: R070: n1 gets it; nothing was done; `force` moves it",
-    "unconfirmed outage": "DOWN or cut off from AWS: no word from web",
+    "unconfirmed outage": "DOWN (unconfirmed): no node in web is reporting",
     "unknown cluster": "no cluster 'web' is known: none of its nodes has reported",
     "missing state": "the table has no state of it",
 }

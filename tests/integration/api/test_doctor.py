@@ -46,7 +46,10 @@ class TestDoctor:
         ]
         assert said[2].startswith("No two nodes have met yet")
         assert said[3].startswith("A second stack could take ")
-        assert answer["message"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
+        assert (
+            answer["message"]
+            == f"{cluster.id} is ok: the service is running on n1, and a failover would work."
+        )
         assert cluster.moves(since) == []
 
     def test_says_that_ec2_would_refuse(
@@ -62,7 +65,9 @@ class TestDoctor:
             code="UnauthorizedOperation",
             status=403,
         )
-        assert "a dry run gave UnauthorizedOperation" in self.ill(local, cluster)["node"]
+        assert (
+            "an EC2 dry run failed with UnauthorizedOperation" in self.ill(local, cluster)["node"]
+        )
 
     def test_says_that_ec2_has_the_address_elsewhere(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
@@ -70,7 +75,10 @@ class TestDoctor:
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
         cluster.world.associate("n2")
-        assert "away from n1: EC2 had it on eni-" in self.ill(local, cluster)["down"]
+        assert (
+            "away from n1 outside the arbiter: EC2 showed it on eni-"
+            in self.ill(local, cluster)["down"]
+        )
 
     def test_does_not_take_ec2s_old_word_for_drift(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
@@ -89,7 +97,7 @@ class TestDoctor:
         aws.faults.set("error", principal="local", operation="AssociateAddress", **refusal)
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
-        refuses = f"EC2 refuses to move {cluster.public_ip} to n2: UnauthorizedOperation."
+        refuses = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
         assert refuses in self.ill(local, cluster)["down"]
 
     def test_a_node_that_is_kept_out_on_purpose_is_named_and_no_problem(

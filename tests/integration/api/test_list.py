@@ -67,7 +67,7 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert len(answer["clusters"]) == USUAL_CLUSTERS
     assert answer["omitted"] == len(NAMES) - USUAL_CLUSTERS
-    assert answer["message"].startswith("DOWN: nobody serves c123 ")
+    assert answer["message"].startswith("DOWN: no node is serving c123 ")
     assert answer["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
     worst, well, *_ = answer["clusters"]
     assert (worst["cluster"], worst["state"]) == ("c123", "down")

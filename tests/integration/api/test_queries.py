@@ -127,7 +127,7 @@ class TestPlan:
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.stands_by("n2"))
-        why = "n2 would be refused by EC2: a dry run gave UnauthorizedOperation"
+        why = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation"
         word = Ec2Findings(
             local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}
         )

@@ -44,7 +44,7 @@ def test_who_serves_and_the_same_when_asked_again(cluster: Cluster, ask: Ask) ->
 @pytest.mark.parametrize(
     ("state", "said"),
     [
-        ("seen", "accepted: n2 is asking its Pacemaker whether it can run eip; "),
+        ("seen", "accepted: n2 is checking with Pacemaker whether it can run eip; "),
         ("moving", "accepted: Pacemaker is moving the service to n2: eip is started on n1 and "),
         ("failed", "ended: n2 did not take over: its agent reports “a ban”; "),
     ],

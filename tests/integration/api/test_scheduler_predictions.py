@@ -21,7 +21,7 @@ BANNED = {
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 UNASKED = {"could_run": None, "next_node": None}
-COULD_NOT = f"n2 cannot run eip: its Pacemaker says “{BAN}”"
+COULD_NOT = f"n2 cannot run eip: Pacemaker reports “{BAN}”"
 
 
 def heard(cluster: Cluster, local: Local, **word: Any) -> None:
@@ -60,7 +60,7 @@ def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
     address = plan(local, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
     assert "no node has said where Pacemaker starts eip" in address["message"]
-    assert address["reasons"] == ["n2 has not said yet what Pacemaker would do with eip"]
+    assert address["reasons"] == ["n2 has not yet reported where Pacemaker would start eip"]
 
 
 def test_a_plan_follows_pacemaker_where_the_rules_would_prefer_another_node(

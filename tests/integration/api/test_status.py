@@ -19,7 +19,10 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     before, since = cluster.table(), aws.journal.now()
     status = cluster.operate("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
-    assert status["message"] == f"{cluster.id} is ok: n1 serves it, and a failover would work."
+    assert (
+        status["message"]
+        == f"{cluster.id} is ok: the service is running on n1, and a failover would work."
+    )
     assert (status["severity"], status["state"], status["problems"]) == (None, "ok", [])
     assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]
@@ -74,7 +77,7 @@ def test_does_not_say_that_an_address_is_where_it_only_goes(
     local.hear(cluster.claims("n2", lost=(), public_ips=()))
     status = local.operate({"action": "status", "cluster": cluster.id})
     assert status["addresses"][0]["phase"] == "moving"
-    assert f"EC2 refuses to move {cluster.public_ip} to n2" in status["message"]
+    assert f"EC2 refused to move {cluster.public_ip} to n2" in status["message"]
 
 
 def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, local: Local) -> None:
@@ -88,8 +91,8 @@ def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, loc
     down, silent = status["problems"]
     assert (status["severity"], status["state"]) == ("critical", "down")
     assert status["message"] == (
-        f"DOWN: nobody serves {cluster.id} ({cluster.public_ip}). "
-        "n1 does not run eip. n2 stopped reporting 65 s ago."
+        f"DOWN: no node is serving {cluster.id} ({cluster.public_ip}). "
+        "n1 is not running eip. n2 stopped reporting 65 s ago."
     )
     assert local.now_ms - down["since_ms"] == 30_100
     assert (silent["subject"], silent["cause"]) == (cluster.instance("n2"), down["key"])

@@ -176,7 +176,7 @@ class TestANode:
         says = f"'eni-gone', none of its interfaces: {before.interface_id} is taken"
         assert says in str(watched.local.told)
         assert says in node(cluster, "n2").tag_errors
-        fact = "a tag of n2 is wrong. Its tag eip-arbiter:interface is"
+        fact = "n2 has an invalid tag. Its tag eip-arbiter:interface is"
         assert f"{fact} {says}" in ill(watched.local, cluster)
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,

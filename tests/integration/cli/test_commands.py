@@ -178,7 +178,7 @@ class TestMoving:
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
         assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
-        assert "Forced, although n2 cannot run eip: its Pacemaker says “a ban”." in forced
+        assert "Forced, although n2 cannot run eip: Pacemaker reports “a ban”." in forced
 
     def test_move_moves_the_address_and_the_history_knows_who(self, run: Run, web: Cluster) -> None:
         web.say(web.stands_by("n1"))

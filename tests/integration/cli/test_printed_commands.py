@@ -74,7 +74,7 @@ def test_the_command_of_mail_alert_chat_dashboard_and_terminal_runs_as_it_is(
 ) -> None:
     told.look({"state": "failed", **BANNED}, BANNED)
     (mail,) = told.mailbox.new()
-    assert mail.subject.startswith(f"DOWN: nobody serves {told.cluster.id} ")
+    assert mail.subject.startswith(f"DOWN: no node is serving {told.cluster.id} ")
     cure, silence = mail.commands
     (on_the_page,) = [node.content() for node in told.page.walk() if node.tag == "code"]
     assert cure == on_the_page == told.of("pager")["payload"]["custom_details"]["type"]

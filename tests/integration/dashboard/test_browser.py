@@ -112,7 +112,7 @@ def test_a_visitor_switches_over_and_breaks_a_node(demo: str, browser: Chrome) -
     active, other = active_node(browser)
 
     press(browser, f"Switch over to {other}")
-    awaits(browser, f"Switch over to {other}?", f"{active} serves it")
+    awaits(browser, f"Switch over to {other}?", f"is running on {active}")
     press(browser, "No")
     awaits(browser, f"203.0.113.1 is on {active}")
     press(browser, f"Switch over to {other}")
@@ -145,7 +145,7 @@ def test_the_keyboard_is_enough_and_keeps_its_place_when_the_page_is_renewed(
     eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
     assert browser.execute_script(focused) == f"Switch over to {other}"
     ActionChains(browser).send_keys(Keys.ENTER).perform()
-    awaits(browser, f"Switch over to {other}?", f"{active} serves it")
+    awaits(browser, f"Switch over to {other}?", f"is running on {active}")
 
 
 SHADE = "return getComputedStyle(document.body).backgroundColor"

@@ -175,4 +175,6 @@ def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
     memory.save_check(cluster.id, CheckResult({"eip": word}, alerts={known.key: AlertState(known)}))
     page = shown(board, cluster)
     assert 'n2 cannot take over.</b><span class="dim"> For 5 min.<' in page
-    assert "n2 would be refused by EC2: a dry run gave UnauthorizedOperation." in page
+    assert (
+        "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation." in page
+    )

@@ -111,7 +111,7 @@ class TestReadiness:
         watched.calm()
         watched.look(1)
         assert watched.problems == (
-            "n2 would be refused by EC2: a dry run gave UnauthorizedOperation. "
+            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
             "Run eip-agent doctor on n2 to see how to fix it."
         )
 
@@ -172,8 +172,8 @@ class TestReadiness:
         watched.look(1)
         interface = watched.cluster.world.nodes["n2"].interface_id
         assert watched.problems == (
-            f"Somebody moved {watched.cluster.public_ip} away from n1: "
-            f"EC2 had it on {interface} 0 s ago."
+            f"{watched.cluster.public_ip} was moved away from n1 outside the arbiter: "
+            f"EC2 showed it on {interface} 0 s ago."
         )
 
     def test_an_address_that_lost_its_tag_is_still_looked_at(
@@ -188,7 +188,7 @@ class TestReadiness:
         watched.calm()
         watched.look(1)
         assert watched.problems.startswith(
-            f"{watched.cluster.public_ip} has lost its tag eip-arbiter:cluster"
+            f"{watched.cluster.public_ip} has lost its eip-arbiter:cluster tag"
         )
 
 

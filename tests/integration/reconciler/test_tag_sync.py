@@ -239,7 +239,7 @@ class TestAnAddress:
         watched.local.hear(watched.cluster.claims("n2"))
         assert watched.cluster.moves(since) == []
         watched.look(1)
-        fact = f"{watched.cluster.id} is at risk: it has no address."
+        fact = f"{watched.cluster.id} is at risk: the cluster has no floating IP."
         assert local.query("doctor", watched.cluster)["message"].startswith(fact)
         watched.look(120)
         assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (

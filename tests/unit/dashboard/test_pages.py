@@ -152,7 +152,7 @@ def test_the_only_cluster_is_shown_at_once_and_others_have_a_way_back() -> None:
 def test_a_refresh_of_the_dashboard_stays_on_the_page_that_is_open() -> None:
     clusters = fleet(*ill())
     fields = page(clusters, "mail").fields()
-    assert "DOWN: nobody serves mail" in text(page(clusters, forms={"all": fields}))
+    assert "DOWN: no node is serving mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
     html = board(clusters).render({**back, "widgetContext": {"forms": {"all": fields}}}, ARN)
     assert "5 clusters" in text(cleaned(html))
@@ -174,13 +174,13 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
     }
     assert NAME_PATTERN.match(switchover["request_id"])
     assert question.startswith(
-        "Switch over to n1? web is ok: n2 serves it, and a failover would work."
+        "Switch over to n1? web is ok: the service is running on n2, and a failover would work."
     )
 
 
 def test_a_move_and_a_pause_are_told_as_such_and_can_be_ended() -> None:
     chat, wiki = PAGES["chat"], PAGES["wiki"]
-    assert "chat: the service is being moved to n2, as an operator asked. For 9 s." in text(chat)
+    assert "chat: the service is being moved to n2 at an operator's request. For 9 s." in text(chat)
     assert actions(chat)["Cancel the move"][0]["action"] == "cancel"
     assert "paused until 14:00 UTC. Paused by alice: “kernel update”." in text(wiki)
     assert actions(wiki)["Resume now"][0]["action"] == "resume"

@@ -91,13 +91,13 @@ def causes(cluster: ClusterHealth) -> list[str]:
 DOWN = {
     "the holder is dead, the standby banned": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
-        "n1 stopped reporting 35 s ago. n2 cannot run eip: its Pacemaker says “constraint cli-ban",
+        "n1 stopped reporting 35 s ago. n2 cannot run eip: Pacemaker reports “constraint cli-ban",
     ),
     "it failed on both": (
         of(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
-        "n1 cannot run eip: its Pacemaker says “app has failed (fail count 1)”. n2 cannot run",
+        "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",
     ),
-    "a part failed on both": (of(n1(**FAILED), n2(**FAILED)), FORCE, "n1 runs only a part"),
+    "a part failed on both": (of(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
     "it failed, and the standby is dead": (
         of(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
@@ -109,22 +109,24 @@ DOWN = {
     "it is disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "the survivor cannot fence": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
-        DOCTOR, "would start eip nowhere: it says “nothing could fence n1”",
+        DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
     ),
     "the holder died in a pause": (
         of(going("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
-        "n1 is stopped, says EC2. n2 gets no address, because the cluster is paused.",
+        "n1 is stopped, says EC2. n2 cannot get the floating IP because the cluster is paused.",
     ),
     "it was moved by hand in a pause": (
-        of(n1(public_ips=()), n2(), **PAUSED), "resume web", "Somebody moved 203.0.113.10 away",
+        of(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
     ),
-    "a route leads elsewhere": (of(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 had it on eni-9"),
+    "a route leads elsewhere": (
+        of(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
+    ),
     "EC2 does not move it": (
         of(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
     ),
     "it is nowhere": (
         of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
-        "failover web --to n1 --force", "203.0.113.10 is on no node.",
+        "failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
     ),
     "one standby is kept out, the other is fit": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
@@ -145,7 +147,7 @@ DOWN = {
 def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> None:
     cluster, command, why = DOWN[name]
     first = cluster.problems[0]
-    assert first.message == "DOWN: nobody serves web (203.0.113.10)."
+    assert first.message == "DOWN: no node is serving web (203.0.113.10)."
     assert why in first.details
     assert first.command == f"eip-arbiter {command}"
     assert set(causes(cluster)) <= {"eip/down", "pause"}
@@ -159,7 +161,7 @@ def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any
     cluster = of(n1(ballot=Ballot(8, 8)), n2(**away))
     assert causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (
-        "web is at risk: do not stop a node now, the third vote is away on n2. "
+        "web is at risk: quorum device unavailable on n2. Do not stop either node. "
         "Run eip-agent doctor on n2."
     )
 
@@ -172,7 +174,7 @@ def test_the_vote_is_not_missed_where_it_is_there_or_a_node_is_gone_already() ->
 def test_nodes_that_are_all_silent_may_only_be_cut_off() -> None:
     cluster = of(n1(ago_ms=35_000), n2(ago_ms=35_000))
     assert causes(cluster) == ["eip/down"]
-    assert cluster.message.startswith("DOWN or cut off from AWS: no word from web")
+    assert cluster.message.startswith("DOWN (unconfirmed): no node in web ")
 
 
 THREE: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
@@ -188,7 +190,9 @@ SERVED = {
     "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
     "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),
     "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
-    "a standby that EC2 refuses": (of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No"),
+    "a standby that EC2 refuses": (
+        of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
+    ),
     "a standby without the private address": (
         of(at={"private_ip_index": 1}), NODE_2, "warning", "no", "has no private address number 1",
     ),
@@ -204,21 +208,22 @@ SERVED = {
         NODE_1, "warning", "yes", "cannot read Pacemaker",
     ),
     "a holder that does not watch it": (
-        of(n1(resources={}), n2()), NODE_1, "warning", "yes", "cannot tell whether eip runs",
+        of(n1(resources={}), n2()), NODE_1, "warning", "yes", "does not report the state of eip",
     ),
     "a holder that is being moved off": (
         of(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
     ),
     "a split-brain": (
         of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
-        "split-brain", "warning", "no", "split-brain, n2 cannot reach n1. n1 keeps the address.",
+        "split-brain", "warning", "no",
+        "split-brain, n2 cannot reach n1. n1 keeps the floating IP.",
     ),
     "two copies": (
         of(n1(), holding(2, public_ips=())), "eip/multiple-active", "warning", "no", "same time",
     ),
     "maintenance": (
         of(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
-        "maintenance", "warning", "no", "moves nothing",
+        "maintenance", "warning", "no", "will not fail over",
     ),
     "no other node": (of(n1()), "eip/failover", "warning", "no", "has no other node"),
     "no quorum to spare": (
@@ -230,7 +235,7 @@ SERVED = {
     ),
     "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
     "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both"),
-    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its tag"),
+    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its"),
     "a move that the node sees and EC2 does not confirm": (
         of(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
     ),
@@ -242,7 +247,7 @@ SERVED = {
         "eip/failover-pending", "info", "unknown", "has not seen",
     ),
     "no metadata": (
-        of(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its metadata service",
+        of(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its instance metadata",
     ),
     "a copy": (
         of(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
@@ -266,7 +271,7 @@ SERVED = {
     ),
     "one of three is cut off": (
         of(n1(**THREE), n2(**THREE, next_node=""), n2(3, **ALONE)),
-        NODE_3, "warning", "no", "n3 cannot reach n1, and has no quorum",
+        NODE_3, "warning", "no", "n3 cannot reach n1 and has no quorum",
     ),
 }  # fmt: skip
 
@@ -293,7 +298,7 @@ def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str
     ids=["calm", "just fresh", "resumed", "kept out", "passed over", "just moved", "a liar"],
 )
 def test_what_is_no_problem(cluster: ClusterHealth) -> None:
-    assert cluster.message == "web is ok: n1 serves it, and a failover would work."
+    assert cluster.message == "web is ok: the service is running on n1, and a failover would work."
 
 
 def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> None:

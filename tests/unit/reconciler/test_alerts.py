@@ -132,8 +132,8 @@ def test_what_comes_and_goes_all_day_is_one_alert_with_a_count() -> None:
         web.lasts(3)
     web.lasts(31)
     assert [what for what, _ in web.said] == ["Opened", "Resolved"] * 3
-    assert "has happened 3 times" in web.news[-2][1].detail["details"]
-    assert "It happened 240 times" in web.news[-1][1].detail["details"]
+    assert "has occurred 3 times" in web.news[-2][1].detail["details"]
+    assert "The problem occurred 240 times" in web.news[-1][1].detail["details"]
 
 
 def test_blips_that_never_last_are_told_once_they_repeat() -> None:

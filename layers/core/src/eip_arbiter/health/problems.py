@@ -164,7 +164,7 @@ def describe_progress(case: RuleContext, order: FailoverRequest) -> str:
     if progress is None:
         return f"{name} has not seen the request yet"
     if progress.state == "seen":
-        return f"{name} is asking its Pacemaker whether it can run {resource}"
+        return f"{name} is checking with Pacemaker whether it can run {resource}"
     states = sorted(
         (node.name, case.resource_state(node)) for node in case.state.verified_nodes.values()
     )
@@ -183,9 +183,11 @@ class _Finder:
     def all(self, now_ms: int) -> Iterator[Problem]:
         reports = [node.report for node in self.snapshot.verified_nodes.values() if node.report]
         if not self.snapshot.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
-            why = f"nothing usable has the tag eip-arbiter:cluster={self.snapshot.cluster_id}"
+            why = f"no usable address is tagged eip-arbiter:cluster={self.snapshot.cluster_id}"
             told = why, *map(sanitize, self.seen.tag_errors)
-            yield self._problem("tags", "", "it has no address", *told, severity=WARNING)
+            yield self._problem(
+                "tags", "", "the cluster has no floating IP", *told, severity=WARNING
+            )
         for served in self.addresses:
             yield from self._of_the_service(served)
             yield from self._split_brain(served.context)
@@ -197,7 +199,7 @@ class _Finder:
             yield from self._of_the_cluster(served.context)
         # Retired IPs count here, because their resource names still block a new IP.
         if self.snapshot.addresses and self.seen.tag_errors:
-            fact = "a tag of an address is not in force"
+            fact = "an address tag was not applied"
             yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
 
     def _problem(
@@ -221,8 +223,10 @@ class _Finder:
         lead = min(each.resource for each in case.group)
         if outage := served.outage:
             it = f"{self.snapshot.cluster_id} ({join_names(each.ip for each in case.group)})"
-            fact = f"DOWN: nobody serves {it}"
-            fact = fact if outage.is_confirmed else f"DOWN or cut off from AWS: no word from {it}"
+            fact = f"DOWN: no node is serving {it}"
+            fact = (
+                fact if outage.is_confirmed else f"DOWN (unconfirmed): no node in {it} is reporting"
+            )
             request = outages.suggest_remediation(case, served.findings)
             yield self._problem(
                 *(
@@ -239,18 +243,23 @@ class _Finder:
                 grace_ms=AT_WORK_MS if request["action"] == "status" else SOON_MS,
             )
         if len(served.running_nodes) > 1:
-            fact = f"{join_names(served.running_nodes)} run {address.resource} at the same time"
-            why = f"{case.node_name(address.holder)} has the address", "stop the other copy"
+            names = join_names(served.running_nodes)
+            fact = f"{address.resource} is active on {names} at the same time"
+            why = (
+                f"{case.node_name(address.holder)} has the floating IP",
+                "stop the service on every other node",
+            )
             yield self._problem(
                 "multiple-active", lead, fact, *why, severity=WARNING, grace_ms=SOON_MS
             )
         if order:
-            fact = f"the service is being moved to {case.node_name(order.target)}, as an operator asked"
+            target = case.node_name(order.target)
+            fact = f"the service is being moved to {target} at an operator's request"
             which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
             more: dict[str, Any] = {"remediation": {"action": "cancel", **which}}
             why = (
                 describe_progress(case, order),
-                f"the request ends at {format_deadline(order.until_ms, case.now_ms)}",
+                f"the request expires at {format_deadline(order.until_ms, case.now_ms)}",
             )
             yield self._problem(
                 "failover-pending", lead, fact, *why, since_ms=order.issued_at_ms, **more
@@ -267,7 +276,7 @@ class _Finder:
         ]
         if apart:
             fact = f"split-brain, {join_names(apart)} cannot reach {holder.name}"
-            why = f"{holder.name} keeps the address", "check the network between the nodes"
+            why = f"{holder.name} keeps the floating IP", "check the network between the nodes"
             rival = case.address.replies.get(case.address.split_brain_claimant or "")
             more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "grace_ms": SOON_MS}
             yield self._problem("split-brain", "", fact, *why, severity=WARNING, **more)
@@ -279,15 +288,18 @@ class _Finder:
         said, resource = get_reported_resource(case, node), case.address.resource
         why = unreachable_reason(case, node) or case.unavailable_reason(node)
         if why is None and said.state == "unknown":
-            why = f"cannot tell whether {resource} runs there: see its agent's setting resources"
+            why = (
+                f"does not report the state of {resource}. Check the resources setting of its agent"
+            )
         elif why is None and said.could_run is False and not case.request_address.request:
-            why = f"has the address, but cannot keep running {resource}{readiness.format_pacemaker_reason(said)}"
+            details = readiness.format_pacemaker_reason(said)
+            why = f"has the floating IP but cannot keep running {resource}{details}"
         elif (
             why is None and said.state != "started" and not (served.outage or case.move_blocked_by)
         ):
-            why = f"does not run {resource}"
+            why = f"is not running {resource}"
         if why:
-            fact = f"{node.name}, the active node, needs a look"
+            fact = f"active node {node.name} is degraded"
             yield self._node(case, node, fact, why, severity=WARNING)
 
     def _of_the_standbys(self, served: AddressHealth) -> Iterator[Problem]:
@@ -312,7 +324,9 @@ class _Finder:
                 yield found
         if outlook.reason and not outlook.blocking_nodes and not case.request_address.request:
             fact = "a failover would not work"
-            fact = fact if outlook.verdict == "no" else "nobody knows whether a failover would work"
+            fact = (
+                fact if outlook.verdict == "no" else "it is unknown whether a failover would work"
+            )
             # A missing node may be why Pacemaker has no quorum to spare, but not why a tag is gone.
             cause = "" if served.findings.is_untagged else ill
             lead = min(each.resource for each in case.group)
@@ -324,11 +338,11 @@ class _Finder:
         todo = f"run eip-agent doctor on {node.name} to see how to fix it"
         if unreachable_reason(case, node):
             more["since_ms"] = node.report.sent_at_ms if node.report else 0
-            todo = f"check that {node.instance_id} is up, and that its agent runs"
+            todo = f"check that {node.instance_id} and its agent are running"
         if liveness.shutdown_state(node) == "terminated" and node is not case.holder:
             more["remediation"], todo = (
                 {"action": "remove-node", "node": node.instance_id},
-                "replace it",
+                "replace the instance",
             )
         return self._problem("node", node.instance_id, fact, f"{node.name} {why}", todo, **more)
 
@@ -345,32 +359,34 @@ class _Finder:
             if n.report and not unreachable_reason(case, n)
         ]
         if heard and all(report.pacemaker_state == "maintenance" for _, report in heard):
-            fact = "Pacemaker is in maintenance, so it moves nothing"
+            fact = "Pacemaker is in maintenance mode and will not fail over"
             yield self._problem("maintenance", "", fact, severity=WARNING)
         for node in (node for node, report in heard if report.public_ips is None):
-            fact = f"{node.name} cannot read its metadata service"
-            why = "an address that is moved away by hand is not moved back"
+            fact = f"{node.name} cannot read its instance metadata"
+            why = "the node cannot detect that a floating IP was manually moved away from it"
             yield self._problem("metadata", node.instance_id, fact, why)
         if away := readiness.list_nodes_without_quorum_device(case):
-            fact = f"do not stop a node now, the third vote is away on {join_names(away)}"
+            fact = f"quorum device unavailable on {join_names(away)}. Do not stop either node"
             todo = f"run eip-agent doctor on {away[0]}"
             yield self._problem("quorum-device", "", fact, todo, severity=WARNING)
         for instance, node in snapshot.nodes.items():
             if instance not in snapshot.verified_nodes and not liveness.shutdown_state(node):
                 yield self._stranger(case, node)
             elif node.tag_errors:
-                fact = f"a tag of {node.name} is wrong"
+                fact = f"{node.name} has an invalid tag"
                 yield self._problem("tags", instance, fact, sanitize(node.tag_errors))
 
     def _stranger(self, case: RuleContext, node: Node) -> Problem:
         instance, report = node.instance_id, node.report
         corosync = sanitize(self.snapshot.membership.unverified.get(instance, "unknown"))
-        fact = f"{instance} has the cluster's tag, but has never met a member"
-        heard = (
-            f", and last reported {format_age(case.now_ms - report.sent_at_ms)}" if report else ""
+        fact = (
+            f"{instance} is tagged for {self.snapshot.cluster_id} but never joined it in Corosync"
         )
-        why = f"it is in the Corosync cluster {corosync}{heard}", "it gets no address"
-        todo = "if it is a copy, stop its agent and take its tag eip-arbiter:cluster off"
+        heard = (
+            f" and last reported {format_age(case.now_ms - report.sent_at_ms)}" if report else ""
+        )
+        why = f"it is in the Corosync cluster {corosync}{heard}", "it cannot get the floating IP"
+        todo = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
         return self._problem("unverified", instance, fact, *why, todo)
 
 
@@ -437,8 +453,8 @@ class ClusterHealth:
         holders = sorted(
             {each.context.node_name(each.context.address.holder) for each in self.addresses}
         )
-        serve = f"{join_names(holders)} serve{'' if holders[1:] else 's'}" if holders else ""
-        well = f"is ok: {serve} it, and a failover would work" if serve else "has no address"
+        serve = f"the service is running on {join_names(holders)}" if holders else ""
+        well = f"is ok: {serve}, and a failover would work" if serve else "has no floating IP"
         return f"{self.cluster_id} {well}."
 
     @property

@@ -51,7 +51,8 @@ def check_readiness(case: RuleContext, word: Ec2Findings) -> Readiness:
     unsure = [able[name] for name in said.values() if not _is_sure(case, able[name])]
     why = _unsaid(case, (unsure or [*able.values()])[0]) if unsure or not said else ""
     if word.describe_error:
-        why = f"EC2 does not tell where the address is: {sanitize(word.describe_error)}"
+        error = sanitize(word.describe_error)
+        why = f"the location of the floating IP could not be read from EC2: {error}"
     return replace(found, verdict="unknown" if why else "yes", reason=why)
 
 
@@ -86,7 +87,9 @@ def not_ready_reason(case: RuleContext, node: Node, word: Ec2Findings | None = N
         or case.unsuitable_reason(node)
     )
     code = word.dry_run_errors.get(node.instance_id) if word else None
-    refused = f"would be refused by EC2: a dry run gave {sanitize(code)}" if code else None
+    refused = (
+        f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}" if code else None
+    )
     why = why or partitioned_reason(case, node) or cannot_run_reason(case, node)
     return why or case.cannot_take_over_reason(node) or refused
 
@@ -97,7 +100,7 @@ def partitioned_reason(case: RuleContext, node: Node) -> str | None:
     if holder is None or holder.name in members or unreachable_reason(case, holder):
         return None
     is_alone = case.is_in_minority(node) and not case.is_in_minority(holder)
-    return f"cannot reach {holder.name}, and has no quorum" if is_alone else None
+    return f"cannot reach {holder.name} and has no quorum" if is_alone else None
 
 
 def cannot_run_reason(case: RuleContext, node: Node) -> str | None:
@@ -110,7 +113,7 @@ def cannot_run_reason(case: RuleContext, node: Node) -> str | None:
 
 def format_pacemaker_reason(said: ResourceState) -> str:
     """The reason that a node gives, after a sentence about that node."""
-    return f": its Pacemaker says {quote_untrusted(said.reason)}" if said.reason else ""
+    return f": Pacemaker reports {quote_untrusted(said.reason)}" if said.reason else ""
 
 
 def _obstacle(case: RuleContext, word: Ec2Findings) -> str | None:
@@ -120,13 +123,13 @@ def _obstacle(case: RuleContext, word: Ec2Findings) -> str | None:
         [n for n in case.state.verified_nodes.values() if case.is_fresh(n)],
     )
     if word.is_untagged:
-        return f"{address.ip} has lost its tag eip-arbiter:cluster, or was released"
+        return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
     if unfinished := _describe_unfinished_move(case):
         return unfinished
     if not list_standby_nodes(case):
         return "the cluster has no other node"
     if case.holder is None:
-        unasked = f"have not asked for {address.ip} yet, so it stays where it was found"
+        unasked = f"have not requested {address.ip} yet, so the arbiter has not moved it"
         return f"the nodes {liveness.in_use_reason(case.state, address, case.now_ms) or unasked}"
     for node in nodes:
         # Nodes tell whom they see by these names, so what they say of one is said of both.
@@ -140,7 +143,7 @@ def _describe_unfinished_move(case: RuleContext) -> str | None:
     address, target = case.address, case.node_name(case.address.holder)
     if node := case.move_blocked_by:
         return (
-            f"the move to {target} is waiting, because {target} does not run {address.resource} "
+            f"the move to {target} is waiting, because {target} is not running {address.resource} "
             f"and {node.name} may be running it"
         )
     is_overdue = (
@@ -172,19 +175,21 @@ def _is_sure(case: RuleContext, node: Node) -> bool:
 def _unsaid(case: RuleContext, node: Node) -> str:
     said, resource = get_reported_resource(case, node), case.address.resource
     why = f": its agent reports {quote_untrusted(said.reason)}" if said.reason else ""
-    return f"{node.name} has not said yet what Pacemaker would do with {resource}{why}"
+    return f"{node.name} has not yet reported where Pacemaker would start {resource}{why}"
 
 
 def _astray(case: RuleContext, who: str, name: str) -> str:
     starts = f"Pacemaker on {who} would start {case.address.resource}"
     if name:
-        return f"{starts} on {name}, where the address cannot go"
+        return f"{starts} on {name}, which cannot get the floating IP"
     why = next(
         get_reported_resource(case, node).reason
         for node in list_standby_nodes(case)
         if node.name == who
     )
-    return f"{starts} nowhere" + (f": it says {quote_untrusted(why)}" if why else "")
+    return f"Pacemaker on {who} would not start {case.address.resource} on any node" + (
+        f": it reports {quote_untrusted(why)}" if why else ""
+    )
 
 
 def is_split_from_holder(case: RuleContext, node: Node) -> bool:
@@ -257,7 +262,7 @@ def find_outage(case: RuleContext, word: Ec2Findings) -> Outage | None:
     address, nodes = case.address, case.state.verified_nodes.values()
     node = case.location or next((n for n in nodes if n.interface_id == address.interface_id), None)
     if node is None:
-        nowhere = Outage(f"{address.ip} is on no node", address.changed_at_ms)
+        nowhere = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
         return None if address.interface_id else nowhere
     # So it is during a migration, while another resource agent serves.
     if case.holder is None and case.is_paused:
@@ -304,19 +309,27 @@ def _of_the_address(case: RuleContext, word: Ec2Findings) -> Outage | None:
         has_arrived = case.location is case.holder or (
             word.wrong_location and word.at_ms >= since_ms
         )
-        why = f"traffic for {it} goes to {name}, which does not run {address.resource}"
+        why = f"traffic for {it} goes to {name}, which is not running {address.resource}"
         return Outage(why, 0) if has_arrived else None
     if case.is_moving and it not in (shown or ()):
         code = word.dry_run_errors.get(address.holder or "")
-        does = "refuses to move" if address.is_denied else "has not moved"
-        why = f": {sanitize(code)}" if code else ", by its rate limit" if address.throttled else ""
+        does = "refused to move" if address.is_denied else "has not moved"
+        why = (
+            f": {sanitize(code)}"
+            if code
+            else " because of API rate limiting"
+            if address.throttled
+            else ""
+        )
         return Outage(f"EC2 {does} {it} to {name}{why}", since_ms)
     if word.wrong_location and word.at_ms >= since_ms:
-        found = f"EC2 had it {word.wrong_location} {format_duration(case.now_ms - word.at_ms)} ago"
-        return Outage(f"somebody moved {it} away from {name}: {found}", 0)
+        found = (
+            f"EC2 showed it {word.wrong_location} {format_duration(case.now_ms - word.at_ms)} ago"
+        )
+        return Outage(f"{it} was moved away from {name} outside the arbiter: {found}", 0)
     is_old = report is not None and report.sent_at_ms - since_ms >= DESCRIBE_LAG_MS
     if is_old and shown is not None and it not in shown and not address.false_drift_count:
-        return Outage(f"somebody moved {it} away from {name}", 0)
+        return Outage(f"{it} was moved away from {name} outside the arbiter", 0)
     return None
 
 
@@ -333,7 +346,7 @@ def _of_the_service(case: RuleContext, node: Node) -> Outage | None:
         return Outage(f"{node.name} is starting {resource}", since_ms)
     if said.state in ("stopped", "failed"):
         return Outage(
-            f"{node.name} {not_ready_reason(case, node) or f'does not run {resource}'}", since_ms
+            f"{node.name} {not_ready_reason(case, node) or f'is not running {resource}'}", since_ms
         )
     is_online = said.state == "started" and report.pacemaker_state == "online"
     # An unknown reason may be a planned move too, so it is no evidence of an outage.
@@ -341,7 +354,7 @@ def _of_the_service(case: RuleContext, node: Node) -> Outage | None:
     may_be_leaving = case.request_address.request or said.reason_code in planned
     if is_online and said.could_run is False and not may_be_leaving:
         return Outage(
-            f"{node.name} runs only a part of the service{format_pacemaker_reason(said)}", 0
+            f"{node.name} is running only part of the service{format_pacemaker_reason(said)}", 0
         )
     return None
 
@@ -352,7 +365,7 @@ def explain_no_takeover(case: RuleContext, outlook: Readiness) -> list[str]:
     for node in list_standby_nodes(case):
         why = outlook.node_reasons.get(node.instance_id)
         if _asks(case, node) and case.is_paused:
-            why = "gets no address, because the cluster is paused"
+            why = "cannot get the floating IP because the cluster is paused"
         elif case.is_claiming(node) and not why:
             why = f"is starting {case.address.resource}"
         found += [f"{node.name} {why}"] if why else []

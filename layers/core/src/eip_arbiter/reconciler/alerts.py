@@ -75,9 +75,8 @@ def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_ask
     times = 0 if problem.cause and not episode.notified_severity else episode.count + begins
     episode = replace(episode, count=times)
     if problem.silenced_until_ms and episode.notified_severity:
-        said = (
-            f"Silenced until {format_time(problem.silenced_until_ms)}, not over: {problem.message}"
-        )
+        until = format_time(problem.silenced_until_ms)
+        said = f"Silenced until {until} (not resolved): {problem.message}"
         return replace(episode, notified_severity=""), _event(
             PROBLEM_RESOLVED, episode, now_ms, message=said
         )
@@ -96,8 +95,8 @@ def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_ask
         is_due = lasts_ms >= problem.grace_ms or (episode.count >= FLAP_THRESHOLD and not is_asked)
     if not is_due:
         return episode, None
-    often = f" This has happened {episode.count} times, so the alert stays open until it has been"
-    often += f" gone for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
+    often = f" This problem has occurred {episode.count} times, so the alert stays open until the"
+    often += f" problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     why = (problem.details + often * (episode.count >= FLAP_THRESHOLD)).strip()
     episode = replace(episode, notified_severity=problem.severity, notified_at_ms=now_ms)
     return episode, _event(PROBLEM_OPENED, episode, now_ms, details=why)
@@ -112,8 +111,11 @@ def _gone(before: AlertState, cluster: ClusterHealth, now_ms: int) -> Step:
     ):
         return episode, None
     problem = episode.problem
-    lasted = f"It lasted about {format_duration(episode.cleared_at_ms - problem.since_ms)}."
-    why = f"{f'It happened {episode.count} times.' if is_often else lasted} Now: {cluster.message}"
+    lasted = (
+        f"The problem lasted about {format_duration(episode.cleared_at_ms - problem.since_ms)}."
+    )
+    summary = f"The problem occurred {episode.count} times." if is_often else lasted
+    why = f"{summary} Current status: {cluster.message}"
     said = {"message": f"Resolved: {problem.message}", "details": why}
     return replace(episode, notified_severity=""), _event(PROBLEM_RESOLVED, episode, now_ms, **said)
 
