@@ -87,7 +87,7 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
     }, "nothing moves back"
     history = aws.invoke("Api", {"action": "history", "cluster": "web"}).result
     last = next(line for line in history["entries"] if line["resource"] == "eip")
-    assert "it is there already" in last["message"], history
+    assert "its instance metadata already shows the IP" in last["message"], history
     time.sleep(MONITOR_SECONDS + 2)
     log = site.agent_log(standby).read_text()
     assert site.running_since(standby) == since, f"its service was disturbed:\n{log}"

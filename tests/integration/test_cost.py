@@ -8,7 +8,7 @@ from typing import Any
 
 from eip_arbiter.decision.liveness import SHORT_ID
 from eip_arbiter.decision.models import FailoverRequest, Takeover
-from eip_arbiter.decision.transition import REMEMBERED_ORDERS
+from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import RequestProgress
 from support.cluster_driver import Cluster
 from support.invocations import rules
@@ -122,10 +122,10 @@ def test_a_two_node_item_is_one_write_unit_when_calm_after_many_orders(
     local.hear(cluster.runs("n1", peers=(cluster.instance("n2"),)))
     assert cluster.snapshot.membership.members
     before = item_bytes(cluster.item())
-    for number in range(REMEMBERED_ORDERS + 1):
+    for number in range(MAX_ENDED_REQUESTS + 1):
         target = f"n{2 - number % 2}"
         local.switch_over(cluster, target, request_id=f"{number}" * 64)
-    assert len(cluster.address.ended_requests) == REMEMBERED_ORDERS
+    assert len(cluster.address.ended_requests) == MAX_ENDED_REQUESTS
     assert item_bytes(cluster.item()) - before < 150
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
 

@@ -65,8 +65,8 @@ BUGS = (
         id="D2",
         name="Quorum decides although the partition has ended",
         file=f"{_ARBITER}/decision/context.py",
-        original="apart and mine.quorate and not theirs.quorate and not joins",
-        faulty="mine.quorate and not theirs.quorate and not joins",
+        original="is_partitioned and has_only_quorum and not is_joining",
+        faulty="has_only_quorum and not is_joining",
         test=f"{_RULE_EXAMPLE}[active-node-has-rejoined-the-quorate-side]",
     ),
     Bug(
@@ -97,8 +97,8 @@ BUGS = (
         id="D6",
         name="The quorum device's vote moves while Corosync may still count it",
         file=f"{_ARBITER}/decision/quorum_device.py",
-        original="case.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS",
-        faulty="case.now_ms - node.report.received_at_ms < LEASE_MS",
+        original="context.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS",
+        faulty="context.now_ms - node.report.received_at_ms < LEASE_MS",
         test=f"{_SAFETY}::test_vote_of_an_unreachable_node_moves_only_after_30_seconds",
     ),
     Bug(

@@ -66,8 +66,8 @@ def claimant_says_since_when_it_waits() -> list[Patch]:
         claimed = report.resources[resource].for_ms if resource in report.awaiting else 0
         return min(opened, int(report.received_at_ms - max(lost, claimed)))
 
-    original = RuleContext._opening  # noqa: SLF001
-    return [(RuleContext, "_opening", opening)]
+    original = RuleContext._challenge_start_ms  # noqa: SLF001
+    return [(RuleContext, "_challenge_start_ms", opening)]
 
 
 @mutant

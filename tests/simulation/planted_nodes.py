@@ -119,13 +119,13 @@ def unprobed_counts_as_stopped() -> list[Patch]:
 @mutant
 def refusal_outlasts_the_holders_claim() -> list[Patch]:
     """A refused node stays banned though the holder has stopped the service."""
-    return [(replies, "RESTART_MS", 3_600_000)]
+    return [(replies, "RESTART_GRACE_MS", 3_600_000)]
 
 
 @mutant
 def ec2s_no_is_not_told() -> list[Patch]:
     """A node that EC2 refuses keeps the service from one that it would not."""
-    return [(replies, "_another_could_serve", lambda _case: False)]
+    return [(replies, "_has_usable_standby", lambda _case: False)]
 
 
 @mutant

@@ -75,8 +75,8 @@ def no_time_to_answer() -> list[Patch]:
 @mutant
 def joining_is_giving_up() -> list[Patch]:
     """A holder whose Pacemaker is just joining has given up."""
-    fewer = tuple(s for s in liveness.RUNNING_PACEMAKER if s != "pending")
-    return [(liveness, "RUNNING_PACEMAKER", fewer)]
+    fewer = tuple(s for s in liveness.PACEMAKER_RUNNING_STATES if s != "pending")
+    return [(liveness, "PACEMAKER_RUNNING_STATES", fewer)]
 
 
 @mutant

@@ -51,7 +51,7 @@ def no_reading_is_a_release() -> list[Patch]:
 @mutant
 def no_claim_without_a_reading() -> list[Patch]:
     """A start is no claim while `crm_mon` does not answer."""
-    return [(liveness, "UNREAD_START_MS", -1)]
+    return [(liveness, "UNCONFIRMED_START_MS", -1)]
 
 
 @mutant
@@ -63,7 +63,7 @@ def order_followed_unread() -> list[Patch]:
 @mutant
 def order_stands_until_it_expires() -> list[Patch]:
     """An order whose target never takes over stands for ten minutes."""
-    return [(orders, "_in_vain", lambda *_: None)]
+    return [(orders, "_find_failure_reason", lambda *_: None)]
 
 
 @mutant

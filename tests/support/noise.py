@@ -56,7 +56,7 @@ VARIANTS = {
     "standby mode": "the node is in standby",
     "manual ban": "constraint cli-ban-eip-on-n2 keeps eip off",
     "missing resource": "Pacemaker has no resource eip",
-    "completed request": "served by n2: order ops-1 ends: served by n2 after 1.0 s",
+    "completed request": "served by n2: failover request ops-1 ended: served by n2 after 1.0 s",
     "rule prefix": "failover: R070: n1 gets it; nothing was done; `force` moves it",
     "unconfirmed outage": "DOWN (unconfirmed): no node in web is reporting",
     "unknown cluster": "no cluster 'web' is known: none of its nodes has reported",

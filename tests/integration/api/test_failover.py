@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.decision.transition import REMEMBERED_ORDERS
+from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import ResourceState
 from integration.conftest import NewCluster
 from support.cluster_driver import Cluster
@@ -122,10 +122,10 @@ def test_the_address_follows_when_pacemaker_has_moved_the_resource(
 def test_force_overcomes_standby_and_no_more(web: Cluster, local: Local, dry_run: bool) -> None:
     online = web.stands_by("n2").pacemaker
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
-    with pytest.raises(RefusedError, match="n2 is in maintenance, so it cannot take over"):
+    with pytest.raises(RefusedError, match="n2 is in maintenance mode, so it cannot take over"):
         local.order(web, force=True, dry_run=dry_run)
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="standby")))
-    with pytest.raises(RefusedError, match="n2 is in standby; `force`"):
+    with pytest.raises(RefusedError, match="n2 is in standby mode; `force`"):
         local.order(web, dry_run=dry_run)
     local.order(web, force=True, dry_run=dry_run)
     assert (web.address.request is None) == dry_run
@@ -154,7 +154,7 @@ def test_nothing_changes_by_a_dry_run_or_without_ec2s_yes(web: Cluster, verb: st
 
 class TestRequestIds:
     def test_the_last_ones_are_not_carried_out_again(self, web: Cluster, local: Local) -> None:
-        given = [(f"n{2 - n % 2}", f"ops-{n}") for n in range(REMEMBERED_ORDERS + 1)]
+        given = [(f"n{2 - n % 2}", f"ops-{n}") for n in range(MAX_ENDED_REQUESTS + 1)]
         for target, request_id in given:
             local.switch_over(web, target, request_id=request_id)
         before = web.item()

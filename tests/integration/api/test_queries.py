@@ -36,7 +36,8 @@ class TestHistory:
         assert (followed["rule"], followed["kind"], followed["term"]) == ("R020", "update", 2)
         assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
         assert moved["message"] == (
-            f"n2 gets {cluster.public_ip} (eip) under term 2: an operator ordered it (order ops-1)"
+            f"n2 gets {cluster.public_ip} (eip) under term 2: "
+            "an operator requested it (request ops-1)"
         )
         assert (first["rule"], first["term"], first["resource"]) == ("R050", 1, "eip")
         assert followed["at"] > moved["at"] > first["at"]

@@ -44,7 +44,7 @@ def test_what_a_person_moved_stays_there_and_the_history_says_so(
         local.now_ms += 4_000
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
     assert {move.to_instance for move in cluster.moves()[moved:]} <= {cluster.instance("n2")}
-    assert "it is there already, says its metadata service" in str(cluster.history("grant"))
+    assert "its instance metadata already shows the IP" in str(cluster.history("grant"))
 
 
 def typed(cluster: Cluster, command: str) -> None:

@@ -46,7 +46,7 @@ def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
         "AssociateAddress"
     ) == 1
     (line,) = cluster.history("grant")[1:]
-    assert "EC2 says that n1 is" in line["message"]["S"]
+    assert "EC2 reports that n1 is" in line["message"]["S"]
 
 
 def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Cluster) -> None:

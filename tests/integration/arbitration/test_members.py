@@ -125,7 +125,7 @@ def test_its_own_word_gets_a_node_nothing_while_a_standby_knows_nothing_of_it(
     local.hear(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
     planned = local.operate({"action": "plan", "cluster": cluster.id, "node": "n1"})
-    assert "which no member confirms" in str(planned["addresses"][0]["reasons"])
+    assert "no member has confirmed that" in str(planned["addresses"][0]["reasons"])
     local.hear(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 

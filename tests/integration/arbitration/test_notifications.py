@@ -68,7 +68,7 @@ def test_a_move_is_told_once_after_it_settled(
     )
     assert moved["term"] == 2
     assert moved["message"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
-    assert moved["details"] == "Reason: n1 does not run it."
+    assert moved["details"] == "Reason: n1 is not running the resource."
     operations = [call.operation for call in cluster.calls(since)]
     assert operations[-3:] == ["PutEvents", "Publish", "UpdateItem"], "before n2's next word"
     assert operations.count("PutEvents") == 1

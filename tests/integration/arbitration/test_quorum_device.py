@@ -42,9 +42,11 @@ def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, lo
     local.wait(600)
     n2_asks()
     assert (told(cluster, "n1"), told(cluster, "n2")) == (LENT, REFUSED)
-    with pytest.raises(RefusedError, match="n2 is cut off from n1, which has the third vote"):
+    with pytest.raises(
+        RefusedError, match="n2 cannot reach n1, which has the quorum device's vote"
+    ):
         local.order(cluster, wait_seconds=0)
     assert local.order(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
     assert told(cluster, "n2") == KEPT
     lines = local.operate({"action": "history", "cluster": cluster.id})["entries"]
-    assert lines[0]["message"] == "n2 gets the third vote: an operator ordered it"
+    assert lines[0]["message"] == "n2 gets the quorum device's vote: an operator requested it"

@@ -45,7 +45,7 @@ def test_the_window_keeps_the_address_on_an_active_node_that_is_not_heard(
     # Against the page's advice the standby comes first, and it even claims the address.
     assert "eip-agent" in install
     local.hear(local.n1_dies(cluster))
-    assert "else, by R070" in str(local.told), "only the pause keeps it"
+    assert "otherwise R070 would apply" in str(local.told), "only the pause keeps it"
     assert UNHEARD in typed(check)
 
     cluster.say(cluster.stands_by("n2"))

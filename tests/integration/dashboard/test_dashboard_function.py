@@ -51,7 +51,7 @@ def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, cal
     assert calm.table() == before
     assert f"{calm.public_ip} is on n1" in page
     assert "Failover: would work" in page
-    assert f"n1 gets {calm.public_ip} (eip) under term 1: nobody held it" in page
+    assert f"n1 gets {calm.public_ip} (eip) under term 1: it had no active node" in page
     zones = {node.availability_zone for node in calm.world.nodes.values()}
     assert all(zone in page for zone in zones)
 

@@ -251,7 +251,9 @@ def test_what_each_node_is_told(cluster: ClusterState, n1: str | None, n2: str |
 def test_the_history_names_the_rule_that_would_move_the_address() -> None:
     changed = decide_vote(SILENT, POLICY, NOW)
     assert changed is not None
-    assert changed.message == "n2 gets the third vote: n1 stopped reporting (3.4 s), as by R070"
+    assert changed.message == (
+        "n2 gets the quorum device's vote: n1 stopped reporting (3.4 s) (rule R070)"
+    )
 
 
 def test_no_address_goes_to_a_node_while_the_other_has_the_vote() -> None:

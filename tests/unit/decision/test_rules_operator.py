@@ -43,9 +43,9 @@ class TestR020Order:
     @pytest.mark.parametrize(
         ("target", "why"),
         [
-            (going("stopping", standing_by()), "is stopping, says EC2"),
+            (going("stopping", standing_by()), "is stopping according to EC2"),
             (standing_by(failing=("disk",)), "is unhealthy: its agent reports “disk”"),
-            (standing_by(quorate=False, quorum_mode="device"), "has no quorum, and n1 has"),
+            (standing_by(quorate=False, quorum_mode="device"), "does not have quorum, but n1 does"),
             (
                 standing_by(request=RequestProgress("ops-1", "failed", "no")),
                 "did not take over: its agent reports “no”",
@@ -55,7 +55,10 @@ class TestR020Order:
     def test_even_a_forced_order_ends_with_the_reason(self, target: Node, why: str) -> None:
         decision = decided(snapshot(holding(), target, at=address(request=order(force=True))))
         assert isinstance(decision, Update)
-        assert (decision.message, decision.request) == (f"order ops-1 ends: n2 {why}", None)
+        assert (decision.message, decision.request) == (
+            f"failover request ops-1 ended: n2 {why}",
+            None,
+        )
 
     def test_a_claim_that_is_withdrawn_meanwhile_ends_no_order(self) -> None:
         """The store refuses a decision if a report that it rests on is no longer the newest."""
@@ -78,7 +81,7 @@ class TestR020Order:
         at = address(holder=N2, request=order(), phase=Phase.MOVING, changed_at_ms=NOW - 500)
         assert isinstance(decided(snapshot(standing_by(1), claiming(), at=at)), Resume)
         denied = decided(snapshot(at=replace(at, denied_term=at.term)))
-        assert denied.message.startswith("order ops-1 ends: n2 is refused by EC2")
+        assert denied.message.startswith("failover request ops-1 ended: n2 was refused by EC2")
 
 
 class TestR010Paused:

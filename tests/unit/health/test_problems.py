@@ -104,7 +104,7 @@ DOWN = {
     ),
     "both are in standby": (
         of(n1(state="stopped", pacemaker_state="standby"), n2(pacemaker_state="standby")), FORCE,
-        "n1 is in standby. n2 is in standby.",
+        "n1 is in standby mode. n2 is in standby mode.",
     ),
     "it is disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "the survivor cannot fence": (
@@ -113,7 +113,8 @@ DOWN = {
     ),
     "the holder died in a pause": (
         of(going("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
-        "n1 is stopped, says EC2. n2 cannot get the floating IP because the cluster is paused.",
+        "n1 is stopped according to EC2. "
+        "n2 cannot get the floating IP because the cluster is paused.",
     ),
     "it was moved by hand in a pause": (
         of(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
@@ -130,14 +131,14 @@ DOWN = {
     ),
     "one standby is kept out, the other is fit": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
-        "failover web --to n3 --force", "n2 is in standby.",
+        "failover web --to n3 --force", "n2 is in standby mode.",
     ),
     "the only standby is tagged nofailover": (
         of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
     "a silent node keeps the third vote": (
         of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)), n2(**LOST_N1, next_node=""),
-           votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "from n1, which has the third vote",
+           votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
     ),
     "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
@@ -185,7 +186,9 @@ SERVED = {
     # The cluster, its one cause, that one's severity, whether a failover would work, and why.
     "a silent standby": (of(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
     "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact"),
-    "a stopping standby": (of(n1(), going("stopping", n2())), NODE_2, "warning", "no", "says EC2"),
+    "a stopping standby": (
+        of(n1(), going("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
+    ),
     "a standby that never spoke": (of(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
     "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
     "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),

@@ -36,7 +36,7 @@ def page() -> str:
     """The whole page."""
     lines = [HEAD]
     for rule in RULES:
-        lines.extend(_rule(rule_id(rule.__name__), (rule.__doc__ or "").strip()))
+        lines.extend(_rule(rule_id(rule.__name__), (rule.__doc__ or "").partition("\n")[0]))
     return "\n".join(lines)
 
 
@@ -45,12 +45,12 @@ def rule_id(function_name: str) -> str:
     return function_name.partition("_")[0].upper()
 
 
-def _rule(rule: str, when: str) -> Iterator[str]:
+def _rule(rule: str, summary: str) -> Iterator[str]:
     all_of_them = corpus().values()
     firing = [scenario for scenario in all_of_them if scenario.expected.rule == rule]
     near = [scenario for scenario in all_of_them if scenario.narrowly_not == rule]
     kinds = sorted({scenario.expected.kind for scenario in firing})
-    yield f"## {rule}\n\nWhen: {when}  \nThen: {' or '.join(kinds)}.\n"
+    yield f"## {rule}\n\n{summary}  \nDecision: {' or '.join(kinds)}.\n"
     yield from map(_fires, firing)
     yield "\nAlmost, but not this rule:\n"
     yield from map(_narrowly_not, near)

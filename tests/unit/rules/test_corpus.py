@@ -78,7 +78,7 @@ def test_every_sentence_is_one_line_that_names_the_address() -> None:
         address = scenario.snapshot.addresses[scenario.resource]
         named = f"{address.ip} ({address.resource})"
         sentence = scenario.expected.sentence
-        assert named in sentence or "order ops-1 ends" in sentence, scenario.name
+        assert named in sentence or "failover request ops-1 ended" in sentence, scenario.name
         assert "\n" not in sentence
 
 

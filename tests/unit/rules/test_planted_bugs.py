@@ -55,10 +55,10 @@ BUGS: dict[str, tuple[object, str, Any]] = {
     ),
     "any alarm opens the challenge": (
         RuleContext,
-        "_opening",
+        "_challenge_start_ms",
         lambda _, node: node.challenge_since_ms,
     ),
-    "joining is giving up": (liveness, "RUNNING_PACEMAKER", ("online", "standby")),
+    "joining is giving up": (liveness, "PACEMAKER_RUNNING_STATES", ("online", "standby")),
     "a release is not believed": (
         RuleContext,
         "holder_release_reason",
@@ -69,7 +69,11 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "EXCLUSIVE_QUORUM_MODES",
         ("two_node", "majority"),
     ),
-    "a move that is never made binds the address": (rules, "_goes_on", lambda case: case.is_moving),
+    "a move that is never made binds the address": (
+        rules,
+        "_should_finish_move",
+        lambda case: case.is_moving,
+    ),
     "a node without the private address is granted": (
         RuleContext,
         "ineligible_reason",
@@ -85,7 +89,7 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "resource_reported_at_ms",
         lambda node, _: node.report.received_at_ms if node.report else 0,
     ),
-    "a start without a readable view is no claim": (liveness, "UNREAD_START_MS", -1),
+    "a start without a readable view is no claim": (liveness, "UNCONFIRMED_START_MS", -1),
     "an order waits for a target that cannot take over": (
         orders,
         "target_refusal_reason",

@@ -9,7 +9,7 @@
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; else, by R070: n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
+    sentence: "paused for 300 s more; otherwise R070 would apply: n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
 
 - name: the-pause-ran-out
   says: The same, at the millisecond at which the pause ends.
@@ -31,7 +31,7 @@
     rule: R020
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: an operator ordered it (order ops-1)"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: an operator requested it (request ops-1)"
 
 - name: a-move-from-before-the-pause
   says: A move was granted before the pause, and has to finish.
@@ -41,7 +41,7 @@
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n1 (term 7) was not finished; it is resumed"
+    sentence: "the move of 203.0.113.10 (eip) to n1 (term 7) did not finish and is being resumed"
 
 - name: calm-while-paused
   says: Nothing happens in a paused cluster, and nobody has to know.
@@ -54,7 +54,7 @@
     rule: R010
     kind: keep
     calm: true
-    sentence: "paused for 300 s more; else, by R999: n1 keeps 203.0.113.10 (eip): no other node claims it"
+    sentence: "paused for 300 s more; otherwise R999 would apply: n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: another-node-claims-while-paused-for-a-switchover
   says: The switchover was for n2, but n3 claims what n1 released; nobody ordered that.
@@ -67,4 +67,4 @@
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; else, by R061: n3 gets 203.0.113.10 (eip) under term 8: n1 does not run it"
+    sentence: "paused for 300 s more; otherwise R061 would apply: n3 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"

@@ -8,7 +8,7 @@
     rule: R020
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: an operator ordered it (order ops-1)"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: an operator requested it (request ops-1)"
 
 - name: order-waits-for-pacemaker
   says: Until its target claims, an order moves nothing.
@@ -39,7 +39,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: served by n1 after 1.0 s"
+    sentence: "failover request ops-1 ended: served by n1 after 1.0 s"
 
 - name: the-target-of-an-order-still-starts
   says: The target has the address, but does not serve yet.
@@ -59,7 +59,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: n2 is in standby"
+    sentence: "failover request ops-1 ended: n2 is in standby mode"
 
 - name: forced-order-to-a-node-in-standby
   says: With force, the target's agent ends the standby.
@@ -79,7 +79,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: n2 is tagged nofailover"
+    sentence: "failover request ops-1 ended: n2 is tagged nofailover"
 
 - name: order-to-a-silent-node
   says: The target has stopped reporting. Force does not help.
@@ -88,7 +88,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: n2 stopped reporting 30 s ago"
+    sentence: "failover request ops-1 ended: n2 stopped reporting 30 s ago"
 
 - name: order-that-is-not-read
   says: The target reports, but cannot read the state.
@@ -97,7 +97,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: n2 has not read the order: `eip-agent doctor` there says why"
+    sentence: "failover request ops-1 ended: n2 has not read the request; `eip-agent doctor` on that node shows the cause"
 
 - name: order-expires
   says: Pacemaker has been busy for ten minutes.
@@ -106,7 +106,7 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: n2 does not serve after 600 s"
+    sentence: "failover request ops-1 ended: n2 is still not serving after 600 s"
 
 - name: order-to-an-instance-that-is-gone
   says: The order names an instance that is not registered.
@@ -115,4 +115,4 @@
   expect:
     rule: R020
     kind: update
-    sentence: "order ops-1 ends: i-0000000000000dead is gone"
+    sentence: "failover request ops-1 ended: i-0000000000000dead is no longer registered"

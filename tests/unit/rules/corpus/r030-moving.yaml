@@ -8,7 +8,7 @@
   expect:
     rule: R030
     kind: keep
-    sentence: "203.0.113.10 (eip) is being moved; whoever does it has 0.0 s left"
+    sentence: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"
 
 - name: the-mover-died
   says: "The deadline passed, and the move is not settled: the function crashed, or EC2 refused."
@@ -18,7 +18,7 @@
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"
+    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
 
 - name: the-move-is-settled
   says: The move was settled in time, so there is nothing to resume.
@@ -54,7 +54,7 @@
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"
+    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
 
 - name: the-new-holder-died-while-paused
   says: The same dead n2 in a paused cluster; a move to somebody else is a new one, and waits.
@@ -64,7 +64,7 @@
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; else, by R070: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+    sentence: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
 
 - name: the-target-stopped-before-the-move-finished
   says: >-
@@ -87,4 +87,4 @@
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) was not finished; it is resumed"
+    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"

@@ -8,7 +8,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: nobody-wants-it
   says: The cluster is up, the service is stopped everywhere.
@@ -19,7 +19,7 @@
     rule: R999
     kind: keep
     calm: true
-    sentence: "nobody keeps 203.0.113.10 (eip): no other node claims it"
+    sentence: "no node keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: claim-that-is-just-fresh
   says: "The claim is as old as it may be: twice 500 ms, plus two seconds."
@@ -29,7 +29,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: claim-that-is-no-longer-fresh
   says: One millisecond later it is not a claim any more. Its node may have given up or died.
@@ -40,7 +40,7 @@
     rule: R999
     kind: keep
     calm: true
-    sentence: "nobody keeps 203.0.113.10 (eip): no other node claims it"
+    sentence: "no node keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: claim-that-came-just-in-time
   says: EventBridge delayed the claim for half a minute, which is the limit.
@@ -50,7 +50,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: claim-that-came-too-late
   says: One millisecond more, and it does not show what runs there now.
@@ -61,7 +61,7 @@
     rule: R999
     kind: keep
     calm: true
-    sentence: "nobody keeps 203.0.113.10 (eip): no other node claims it"
+    sentence: "no node keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: only-a-nofailover-node-claims
   says: The only claimant is tagged nofailover.
@@ -71,7 +71,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "nobody keeps 203.0.113.10 (eip): its claimant is tagged nofailover"
+    sentence: "no node keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
 
 - name: an-unhealthy-claimant
   says: Pacemaker starts the service on a node whose own health check fails.
@@ -82,7 +82,7 @@
     rule: R999
     kind: keep
     calm: true
-    sentence: "nobody keeps 203.0.113.10 (eip): no other node claims it"
+    sentence: "no node keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: larger-side-of-three-nodes
   says: n3 is alone, n1 and n2 see each other; the larger side with quorum gets the address.
@@ -97,7 +97,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: priority-among-equal-claimants
   says: Two nodes claim, and one has a higher priority by its tag.
@@ -109,7 +109,7 @@
     rule: R050
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: earliest-of-equal-claimants
   says: Two nodes claim. The one that began first gets the address.
@@ -119,7 +119,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
 
 - name: promotable-clone-is-promoted
   says: >-
@@ -133,7 +133,7 @@
     rule: R050
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (pgsql-clone) under term 1: nobody held it"
+    sentence: "n1 gets 203.0.113.10 (pgsql-clone) under term 1: it had no active node"
 
 - name: second-address-of-a-cluster
   says: The cluster's other address is held; this one is not, and its own resource starts on n2.
@@ -147,7 +147,7 @@
     rule: R050
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.11 (vip) under term 4: nobody held it"
+    sentence: "n2 gets 203.0.113.11 (vip) under term 4: it had no active node"
 
 - name: first-address-beside-a-claim-of-the-second
   says: The same cluster; the claim of the second resource says nothing about the first address.
@@ -170,4 +170,4 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "nobody keeps 203.0.113.10 (eip): its claimant has no private address number 2"
+    sentence: "no node keeps 203.0.113.10 (eip): the node that claims it has no private address number 2"

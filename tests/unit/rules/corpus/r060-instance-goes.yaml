@@ -8,7 +8,7 @@
     rule: R060
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: EC2 says that n1 is stopping"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is stopping"
 
 - name: holder-instance-runs
   says: EC2's latest word is that the holder's instance runs.
@@ -18,7 +18,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-instance-came-back
   says: The instance was stopped and started; the agent's new incarnation proves that it is back.
@@ -28,7 +28,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: word-of-ec2-about-an-earlier-life
   says: >-
@@ -40,7 +40,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-instance-goes-and-nobody-claims
   says: EC2 says that the holder is terminated, but no node has started the service yet.
@@ -68,4 +68,4 @@
     rule: R060
     kind: grant
     to: new
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: EC2 says that n1 is terminated"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is terminated"

@@ -8,7 +8,7 @@
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run it"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"
 
 - name: pacemaker-does-not-know-the-resource
   says: The holder's Pacemaker says neither that the service runs nor that it is stopped. That is not a release.
@@ -18,7 +18,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 10.8 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 10.8 s left to report"
 
 - name: resource-failed-on-the-holder
   says: The service failed on n1, and Pacemaker starts it on n2.
@@ -28,7 +28,7 @@
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 failed it"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 reports the resource as failed"
 
 - name: holder-is-unhealthy
   says: The service runs on n1, but a health check fails there.
@@ -64,7 +64,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: release-without-a-claim
   says: n1 released the address a moment ago, and n2 has not started yet; it stays where it is.
@@ -99,7 +99,7 @@
     rule: R061
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run it"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"
 
 - name: the-other-address-stays
   says: The same cluster, its other address.

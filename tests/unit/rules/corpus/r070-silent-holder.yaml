@@ -19,7 +19,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
 
 - name: two-of-three-nodes-lost
   says: n2 lost sight of n3 and of the holder 20 s ago, and starts the service without a quorum.
@@ -46,7 +46,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 5.0 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 5.0 s left to report"
 
 - name: holder-in-sight-broke-its-promise
   says: >-
@@ -71,7 +71,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-that-answered-fell-silent
   says: n1 answered the challenge 4 s ago, and its next answer is overdue.
@@ -96,7 +96,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: nobody-claims-from-a-dead-holder
   says: The holder is dead for an hour, but no node claims; only positive evidence moves an address.
@@ -117,7 +117,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip): its claimant is tagged nofailover"
+    sentence: "n1 keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
 
 - name: grant-younger-than-the-alarm
   says: >-
@@ -129,7 +129,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to report"
 
 - name: new-active-node-dies-after-a-late-claim
   says: >-
@@ -154,7 +154,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to answer"
+    sentence: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to report"
 
 - name: grace-period-of-the-new-active-node-has-ended
   says: >-
@@ -217,7 +217,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: isolated-node-that-the-holder-never-saw-come
   says: >-
@@ -229,7 +229,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 8.0 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 8.0 s left to report"
 
 - name: holder-that-cannot-read-its-pacemaker
   says: >-
@@ -254,7 +254,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.5 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.5 s left to report"
 
 - name: holder-whose-agent-does-not-know-the-resource
   says: The holder's agent was restarted with other resources. It reports, and never answers.

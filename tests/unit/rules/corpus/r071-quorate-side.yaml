@@ -11,7 +11,7 @@
     rule: R071
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: only its side is quorate, n1 is cut off"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: only its partition has quorum, and n1 is in another partition"
 
 - name: holder-on-the-quorate-side
   says: The holder's side has the quorum too, as when one node sees both sides.
@@ -21,7 +21,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: quorum-of-two-nodes-proves-nothing
   says: In two_node mode both halves count as quorate, or one may say so first.
@@ -31,7 +31,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: holder-whose-pacemaker-has-just-started
   says: Pacemaker crashed on the holder, and joins again. It has no quorum to speak of yet; Corosync had it all the time.
@@ -41,7 +41,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: active-node-has-rejoined-the-quorate-side
   says: The partition has ended and n2 lists n1 as a member again. The last report of n1, without quorum, is outdated.
@@ -51,7 +51,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: quorum-device-decides-between-two-nodes
   says: Two nodes with a quorum device, which sided with n2.
@@ -65,4 +65,4 @@
     rule: R071
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: only its side is quorate, n1 is cut off"
+    sentence: "n2 gets 203.0.113.10 (eip) under term 8: only its partition has quorum, and n1 is in another partition"

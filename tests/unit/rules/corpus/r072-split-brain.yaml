@@ -9,7 +9,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: split-brain-noted-before
   says: The same node was refused before. It is refused again, without another record.
@@ -18,7 +18,7 @@
   expect:
     rule: R072
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: answer-as-old-as-the-challenge
   says: The holder's last report came in the same millisecond as the challenge. It is not an answer yet.
@@ -41,7 +41,7 @@
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.1 s left to answer"
+    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.1 s left to report"
 
 - name: last-word-from-just-after-the-challenge
   says: Two milliseconds later it is an answer.
@@ -51,7 +51,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: one-sided-sight
   says: >-
@@ -65,7 +65,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: claim-from-before-the-grant
   says: >-
@@ -89,7 +89,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n2 keeps 203.0.113.10 (eip): it answers, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
+    sentence: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
 
 - name: clock-went-back-a-little
   says: >-
@@ -100,7 +100,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-holder-s-agent-restarts
   says: >-
@@ -111,4 +111,4 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

@@ -15,7 +15,7 @@
     rule: R073
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.11 (vip) under term 8: the rest of its group has left n1"
+    sentence: "n2 gets 203.0.113.11 (vip) under term 8: the rest of the resource group has moved away from n1"
 
 - name: independent-services
   says: Only the claimant says that the two resources are one group.
@@ -25,7 +25,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-group-moves-the-other-way
   says: The last grant in the group went to n1.
@@ -35,7 +35,7 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-other-half-is-not-in-use
   says: n2 has the other address, but does not run its resource.
@@ -45,4 +45,4 @@
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it answers, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

@@ -8,7 +8,7 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
 - name: the-address-is-there
   says: The metadata service shows the address, among others.
@@ -51,7 +51,7 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
 - name: drift-beside-a-claimant-that-gave-up
   says: n2 lost sight of the holder, but does not run the service.
@@ -63,7 +63,7 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
 - name: drift-during-a-challenge
   says: >-
@@ -75,4 +75,4 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"

@@ -19,7 +19,7 @@
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: somebody had moved it away from n1"
+    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
 - name: everybody-is-silent
   says: No report arrives from anyone, as when EventBridge is down; the address stays.

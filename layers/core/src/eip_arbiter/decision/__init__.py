@@ -1,8 +1,15 @@
-"""The decision: `decide(snapshot, resource, policy, now_ms)`, pure, from a table of rules.
+"""Decide which node of a cluster gets a floating IP.
 
-Nothing below this package reads a clock, a setting, the network or a log. `rules.py` is the table,
-`case.py` the questions it asks, `snapshot.py` what is known, `outcome.py` what can come of it, and
-`transition.py` what an outcome makes of an address. `answers.py` is what the nodes are told.
+This package is pure: it does not read a clock or a setting, use the network, or write logs. Callers
+pass in everything, and they store and apply the result.
+
+- `models` defines the cluster state and the types of decisions.
+- `rules` is the ordered table of rules. Start reading there.
+- `context` and `liveness` derive the facts that the rules test.
+- `replies` determines the reply to each node that waits for an IP.
+- `transition` applies a decision to an address and checks the invariants.
+- `membership` tracks which instances belong to the cluster.
+- `quorum_device` decides which node gets the arbiter's vote in Corosync.
 """
 
 from __future__ import annotations
@@ -15,18 +22,19 @@ from eip_arbiter.decision.rules import RULES, evaluate_rules
 __all__ = ["decide"]
 
 
-def decide(snapshot: ClusterState, resource: str, policy: Policy, now_ms: int) -> Decision:
-    """Decides what becomes of one address of a cluster.
+def decide(state: ClusterState, resource: str, policy: Policy, now_ms: int) -> Decision:
+    """Decide whether one floating IP of a cluster stays on its node or moves.
 
     Args:
-        snapshot: the cluster at one instant, read at once.
-        resource: the Pacemaker resource whose address it is; a key of `snapshot.addresses`.
-        policy: the times to obey.
-        now_ms: the arbiter's clock, milliseconds since the epoch.
+        state: The cluster's state, from a single read.
+        resource: The Pacemaker resource of the IP. It must be a key of `state.addresses`.
+        policy: The timeouts to apply.
+        now_ms: The arbiter's current time, in milliseconds since the epoch.
 
     Returns:
-        The decision of the first rule that applies; the last rule always does.
+        The decision of the first rule that applies. If that rule changes nothing but a reply to a
+            node has to change, the result is an `Update` with the new replies.
     """
-    case = RuleContext(snapshot, snapshot.addresses[resource], policy, now_ms)
-    decision = evaluate_rules(RULES, case)
-    return update_replies(case, decision) if isinstance(decision, Keep) else decision
+    context = RuleContext(state, state.addresses[resource], policy, now_ms)
+    decision = evaluate_rules(RULES, context)
+    return update_replies(context, decision) if isinstance(decision, Keep) else decision

@@ -1,7 +1,22 @@
-"""One address of one snapshot at one instant, and the questions that rules ask about it.
+"""The facts about one floating IP that the rules test.
 
-Every question is answered from the arguments alone. A claim counts only while it is fresh: a
-claimant that gave up, or died, must not leave its last word standing.
+`RuleContext` derives every fact from the cluster state, the policy and the current time.
+
+Terms:
+
+- The *holder* is the node that the IP is *granted* to. During a move, it is the move's target.
+- A *claim* is a healthy node's report that Pacemaker is starting or running the IP's resource
+  there. A *claimant* is a node other than the holder that claims the IP.
+- A report is *fresh* until the node's next report is long overdue. Only fresh claims count, because
+  otherwise the last claim of a node that gave up or died would remain in effect.
+- A *challenge* opens when another node claims the IP or *suspects* the holder, which means that it
+  has lost contact with the holder. The holder *responds* by claiming the IP again.
+- A *failover request* is an operator's preference for one target node.
+- A *joining* node reports that it has been in a Corosync membership with a member of the cluster,
+  but no member has confirmed that yet.
+
+Methods whose names end in `_reason` return a phrase that follows a node's name in a message, such
+as "is in standby mode".
 """
 
 from __future__ import annotations
@@ -29,7 +44,14 @@ from eip_arbiter.text import format_age
 
 @dataclass(frozen=True)
 class RuleContext:
-    """The arguments of a decision, with their consequences computed once."""
+    """The inputs of a decision about one floating IP, and the facts derived from them.
+
+    Attributes:
+        state: The state of the cluster.
+        address: The floating IP that the decision is about.
+        policy: The timeouts to apply.
+        now_ms: The arbiter's current time, in milliseconds since the epoch.
+    """
 
     state: ClusterState
     address: Address
@@ -38,17 +60,15 @@ class RuleContext:
 
     @cached_property
     def holder(self) -> Node | None:
-        """The node that the address is granted to, if it is granted and registered."""
-        holder = self.address.holder
-        return None if holder is None else self.state.nodes.get(holder)
+        """Return the node that the IP is granted to, or None if no registered node holds it."""
+        holder_id = self.address.holder
+        return None if holder_id is None else self.state.nodes.get(holder_id)
 
     @cached_property
     def claimants(self) -> tuple[Node, ...]:
-        """Other nodes than the holder that freshly claim the address, the best one first.
+        """Return the nodes other than the holder that claim the IP, with the best ranked first.
 
-        A claim against a holder was said after the grant in force, and from a node that knows that
-        it does not hold the address. Otherwise the last word of a holder that died, even one that
-        EventBridge delivers late, would look like a split-brain, or take the address back.
+        Unverified instances and instances that are shutting down are excluded.
         """
         claiming = [
             node
@@ -56,11 +76,16 @@ class RuleContext:
             if node.instance_id != self.address.holder
             and self.is_claiming(node)
             and not liveness.shutdown_state(node)
-            and (self.address.holder is None or self._is_against_the_grant(node))
+            and (self.address.holder is None or self._is_contesting_grant(node))
         ]
         return tuple(sorted(claiming, key=self._rank))
 
-    def _is_against_the_grant(self, node: Node) -> bool:
+    def _is_contesting_grant(self, node: Node) -> bool:
+        """Return True if the node has reported since the current grant that it awaits the IP.
+
+        Without this check, the last report of a previous holder that died, even a report that
+        EventBridge delivers late, would look like a split-brain or would take the IP back.
+        """
         report = node.report
         return (
             report is not None
@@ -70,13 +95,17 @@ class RuleContext:
 
     @cached_property
     def best_claimant(self) -> Node | None:
-        """The claimant to grant to: the best one that is not passed over."""
-        fit = [node for node in self.claimants if not self.ineligible_reason(node)]
-        return min(fit, key=lambda node: not self.has_latest_group_grant(node), default=None)
+        """Return the eligible claimant that would get the IP, or None if there is none.
+
+        A node to which the resource group is already moving comes first. Otherwise the order of
+        `claimants` decides.
+        """
+        eligible = [node for node in self.claimants if not self.ineligible_reason(node)]
+        return min(eligible, key=lambda node: not self.has_latest_group_grant(node), default=None)
 
     @property
     def group_claimant(self) -> Node | None:
-        """The claimant, if the address's group has begun to move there."""
+        """Return the best claimant if the IP's resource group is moving to it, or else None."""
         return (
             self.best_claimant
             if self.best_claimant and self.has_latest_group_grant(self.best_claimant)
@@ -85,106 +114,117 @@ class RuleContext:
 
     @cached_property
     def group(self) -> tuple[Address, ...]:
-        """The address and the others of its Pacemaker group.
+        """Return all floating IPs in the same Pacemaker resource group, including this IP.
 
-        The holder says what the group is: a claimant could name one to take another's address.
-        But one whose Pacemaker is offline may not know, and has let go of all of them anyway.
+        The holder's report defines the group, because a claimant could otherwise invent a group in
+        order to take another node's IP. Other nodes' reports are used only if the holder's
+        Pacemaker is offline. Such a holder may not know the group, and has released all of its IPs
+        anyway.
         """
         report = self.holder.report if self.holder else None
         reports = [report]
         if report and report.pacemaker_state == "offline":
             reports += [node.report for node in self.state.verified_nodes.values()]
         addresses = self.state.addresses
-        for states in (each.resources for each in reports if each):
-            own = states.get(self.address.resource)
-            if own and own.group:
-                members = (r for r in states if states[r].group == own.group)
-                return tuple(addresses[r] for r in members if r in addresses)
+        for states in (candidate.resources for candidate in reports if candidate):
+            resource_state = states.get(self.address.resource)
+            if resource_state and resource_state.group:
+                members = (name for name in states if states[name].group == resource_state.group)
+                return tuple(addresses[name] for name in members if name in addresses)
         return (self.address,)
 
     def for_address(self, address: Address) -> RuleContext:
-        """The same instant for another address."""
+        """Return a context with the same state and time for another floating IP."""
         return replace(self, address=address)
 
     @cached_property
     def request_address(self) -> Address:
-        """Where the group's order is written; this address while there is none."""
+        """Return the address that stores the group's failover request, or else this address."""
         return next((address for address in self.group if address.request), self.address)
 
     def request_for(self, node: Node) -> FailoverRequest | None:
-        """The order that prefers this node, if one stands."""
-        order = self.request_address.request
-        return order if order and order.target == node.instance_id else None
+        """Return the group's pending failover request if its target is `node`, or else None."""
+        request = self.request_address.request
+        return request if request and request.target == node.instance_id else None
 
     def has_latest_group_grant(self, node: Node) -> bool:
-        """Whether the last grant in the address's group went to this node, which still wants it."""
-        last = max(self.address, *self.group, key=lambda a: a.granted_at_ms or a.changed_at_ms)
-        return last.holder == node.instance_id and liveness.has_claimed(node, last.resource)
+        """Return True if the node got the group's most recent grant and still claims that IP."""
+        latest = max(self.address, *self.group, key=lambda a: a.granted_at_ms or a.changed_at_ms)
+        return latest.holder == node.instance_id and liveness.has_claimed(node, latest.resource)
 
     def ineligible_reason(self, node: Node) -> str | None:
-        """Why the address never goes to this node by itself, or None."""
+        """Return why the automatic rules must not grant the IP to the node, or None if they may."""
         if node.instance_id not in self.state.verified_nodes:
-            return "has never met a member of the cluster"
+            return "has never joined the cluster in Corosync"
+        # Any instance could report that it has joined. An available standby node would confirm a
+        # real newcomer, and can take over in its place.
         if self._is_joining(node) and any(
-            map(self._could_vouch, self.state.verified_nodes.values())
+            map(self._is_available_standby, self.state.verified_nodes.values())
         ):
-            return "says that it has met a member, which no member confirms"
-        lacks = node.interface_problem(self.address.private_ip_index) or liveness.outvoted_reason(
-            self.state, node
-        )
+            return "reports that it joined the cluster, but no member has confirmed that"
+        obstacle = node.interface_problem(
+            self.address.private_ip_index
+        ) or liveness.outvoted_reason(self.state, node)
         in_use = liveness.in_use_reason(self.state, self.address, self.now_ms)
-        return "is tagged nofailover" if node.nofailover else lacks or in_use
+        return "is tagged nofailover" if node.nofailover else obstacle or in_use
 
     def displaced_elastic_ip(self, node: Node) -> str | None:
-        """The node's own Elastic IP that EC2 would throw off for the address, or None."""
+        """Return the node's own Elastic IP that EC2 would disassociate to make room, or None."""
         return node.displaced_elastic_ip(self.address.private_ip_index)
 
     def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, int, str]:
-        """The least comes first.
+        """Return the sort key of a claimant. The claimant with the lowest key is the best.
 
-        Who would lose an Elastic IP of its own is the last resort among those whose side is
-        quorate, but not passed over: an outage of the service is worse than of that address.
+        In order of importance, a claimant is better if it has quorum, would not lose an Elastic IP
+        of its own, sees more members, already has an IP that has no holder, has a higher priority,
+        and claimed earlier. The instance ID breaks ties.
+
+        A node that would lose its own Elastic IP is ranked low but not excluded, because an outage
+        of the service is worse than the loss of that Elastic IP.
         """
         report = node.report
         if report is None:
-            raise ValueError("a claimant has reported")
+            raise ValueError("cannot rank a claimant that has no report")
         first_claimed_ms = report.received_at_ms - report.resources[self.address.resource].for_ms
-        sides = (
+        primary_keys = (
             not report.quorate,
             self.displaced_elastic_ip(node) is not None,
             -len(report.members),
         )
-        has_it = self.address.holder is None and node.interface_id == self.address.interface_id
-        return (*sides, not has_it, -node.priority, first_claimed_ms, node.instance_id)
+        has_ip = self.address.holder is None and node.interface_id == self.address.interface_id
+        return (*primary_keys, not has_ip, -node.priority, first_claimed_ms, node.instance_id)
 
     def resource_state(self, node: Node) -> str:
-        """The node's word about the resource, `unknown` where it has none."""
+        """Return the resource's state in the node's last report, or "unknown" if it has none."""
         return liveness.get_resource_state(node, self.address.resource)
 
     def is_fresh(self, node: Node) -> bool:
-        """Whether the node's last report is young enough, by its own promise, to count."""
+        """Return True if the node's last report is recent enough to count."""
         return liveness.is_fresh(node, self.now_ms)
 
     def is_claiming(self, node: Node) -> bool:
-        """Whether the node claims the address now."""
+        """Return True if the node's last report is fresh and claims the IP."""
         return self.is_fresh(node) and liveness.has_claimed(node, self.address.resource)
 
     def unsuitable_reason(self, node: Node) -> str | None:
-        """Why the address must not come to this node, or not without harm, or None."""
-        own = self.displaced_elastic_ip(node)
-        return f"would lose its own Elastic IP {own}" if own else self.ineligible_reason(node)
+        """Return why the node is ineligible or would lose its own Elastic IP, or else None."""
+        own_ip = self.displaced_elastic_ip(node)
+        return f"would lose its own Elastic IP {own_ip}" if own_ip else self.ineligible_reason(node)
 
     def cannot_take_over_reason(self, node: Node) -> str | None:
-        """Why this node could not take over by itself, or None."""
+        """Return why an automatic failover to the node would not work, or None if it would."""
         has_failed = self.resource_state(node) == "failed"
-        failed = f"failed to run {self.address.resource}" if has_failed else None
-        return self.unavailable_reason(node) or self.ineligible_reason(node) or failed
+        failure = f"failed to run {self.address.resource}" if has_failed else None
+        return self.unavailable_reason(node) or self.ineligible_reason(node) or failure
 
     def unavailable_reason(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
-        """Why nothing could start on this node, or None; `states` are its Pacemaker's good ones."""
+        """Return why no resource could start on the node, or None if the node is available.
+
+        `states` lists the Pacemaker node states that count as available.
+        """
         report = node.report
-        if gone := liveness.shutdown_state(node):
-            return f"is {gone}, says EC2"
+        if instance_state := liveness.shutdown_state(node):
+            return f"is {instance_state} according to EC2"
         if report is None:
             return "has never reported"
         if not self.is_fresh(node):
@@ -195,35 +235,54 @@ class RuleContext:
 
     @cached_property
     def holder_release_reason(self) -> str | None:
-        """Why the holder's own last word lets the address go, or None."""
+        """Return how the holder's last report released the IP, or None if it did not."""
         return liveness.release_reason(self.holder, self.address.resource) if self.holder else None
 
     def has_sole_quorum(self, claimant: Node) -> bool:
-        """Whether the claimant has a real quorum without the holder, and the holder none."""
-        mine, theirs = claimant.report, self.holder.report if self.holder else None
-        if mine is None or theirs is None or mine.quorum_mode not in EXCLUSIVE_QUORUM_MODES:
+        """Return True if the claimant's partition has quorum and the holder's does not.
+
+        This is never true in Corosync's `two_node` mode, in which both partitions have quorum.
+        """
+        claimant_report, holder_report = (
+            claimant.report,
+            self.holder.report if self.holder else None,
+        )
+        if (
+            claimant_report is None
+            or holder_report is None
+            or claimant_report.quorum_mode not in EXCLUSIVE_QUORUM_MODES
+        ):
             return False
-        # After a heal the holder's last word may still be from before it.
-        apart = theirs.node_name not in mine.members
-        # Nor has a Pacemaker that has just started a quorum to speak of, whatever Corosync has.
-        joins = theirs.pacemaker_state == "pending" or self._is_joining(claimant)
-        return apart and mine.quorate and not theirs.quorate and not joins
+        # If the claimant sees the holder, the partition has healed, and the holder's report of no
+        # quorum may be out of date.
+        is_partitioned = holder_report.node_name not in claimant_report.members
+        # The quorum of a node that is still joining is not meaningful. A Pacemaker that has just
+        # started reports no quorum even if Corosync has quorum.
+        is_joining = holder_report.pacemaker_state == "pending" or self._is_joining(claimant)
+        has_only_quorum = claimant_report.quorate and not holder_report.quorate
+        return is_partitioned and has_only_quorum and not is_joining
 
     @cached_property
     def challenge_opened_at_ms(self) -> int | None:
-        """When the challenge of the holder was opened, None while nobody challenges it."""
-        openings = [
-            opened
+        """Return when the challenge of the holder opened, or None if there is no challenge.
+
+        The earliest challenge by any node counts, but it never predates the IP's last change.
+        """
+        start_times = [
+            start_ms
             for node in self.state.verified_nodes.values()
-            if node.instance_id != self.address.holder and (opened := self._opening(node))
+            if node.instance_id != self.address.holder
+            and (start_ms := self._challenge_start_ms(node))
         ]
-        return max(min(openings), self.address.changed_at_ms) if openings else None
+        return max(min(start_times), self.address.changed_at_ms) if start_times else None
 
-    def _opening(self, node: Node) -> int | None:
-        """Since when this node challenges the holder.
+    def _challenge_start_ms(self, node: Node) -> int | None:
+        """Return when the node began to challenge the holder, or None if it is not challenging.
 
-        The alarm's begin is the arbiter's own time. The node's duration can only make it later:
-        an alarm that began about something else must not shorten the holder's time to answer.
+        `challenge_since_ms` is the arbiter's own record of when the node began to suspect any peer
+        or to wait for any IP. The durations that the node reports for this holder and this IP can
+        only make the result later, because a challenge that began for another reason must not
+        shorten the holder's time to respond.
         """
         report = node.report
         if report is None or node.challenge_since_ms is None or not self.is_fresh(node):
@@ -239,55 +298,60 @@ class RuleContext:
 
     @cached_property
     def silence_since_ms(self) -> int:
-        """Since when the holder owes an answer: its last claim, the challenge or its grant.
+        """Return the time from which the holder's silence is measured.
 
-        A report that is no claim is no answer: a holder that says nothing of the resource, or
-        cannot read its Pacemaker, is as silent as one that says nothing at all.
+        That is the latest of the holder's last claim or release, the opening of the challenge, and
+        the IP's last change. Other reports do not count, so a holder that omits the resource or
+        cannot read its Pacemaker state is treated like a holder that sends no reports.
         """
         holder = self.holder
-        answered_at_ms = (
+        reported_at_ms = (
             liveness.resource_reported_at_ms(holder, self.address.resource) if holder else 0
         )
-        return max(answered_at_ms, self.challenge_opened_at_ms or 0, self.address.changed_at_ms)
+        return max(reported_at_ms, self.challenge_opened_at_ms or 0, self.address.changed_at_ms)
 
     def holder_silence_ms(self, claimant: Node) -> int:
-        """How long the holder had owed an answer when this claim was said.
+        """Return how long the holder had been silent when the claimant sent its last report.
 
-        Not until now: a claim that EventBridge kept back speaks of the time when it was said, and
-        nothing newer of its node may have come through to take it back.
+        The silence is not measured up to the current time. EventBridge may have delayed the claim,
+        and a newer report that withdraws the claim may not have arrived. Time during which a recent
+        move may have disconnected the holder from AWS does not count, so the result can be
+        negative.
         """
-        said_at_ms = claimant.report.sent_at_ms if claimant.report else 0
-        can_speak_from_ms = liveness.reconnect_deadline_ms(
+        claimed_at_ms = claimant.report.sent_at_ms if claimant.report else 0
+        reconnect_by_ms = liveness.reconnect_deadline_ms(
             self.state, self.address, claimant, self.policy.move_timeout_ms
         )
-        return said_at_ms - max(self.silence_since_ms, can_speak_from_ms)
+        return claimed_at_ms - max(self.silence_since_ms, reconnect_by_ms)
 
     def is_holder_silent(self, claimant: Node) -> bool:
-        """Whether the holder has owed an answer for too long for this claim."""
+        """Return True if the holder has been silent long enough to lose the IP to the claimant."""
         return self.holder_silence_ms(claimant) >= self.allowed_silence_ms(claimant)
 
     def allowed_silence_ms(self, claimant: Node) -> int:
-        """How long the holder may be silent before this claimant's claim prevails.
+        """Return how long the holder may be silent before it loses the IP to the claimant.
 
-        If each was in sight of the other, and the claimant lost the holder, then the holder sees
-        the same cut and reports at alert cadence. One that is still in sight, that never saw this
-        claimant come, or was not challenged yet, may be at calm cadence: then its own promise
-        counts. Where quorum is real, a claimant without it is the side that must lose: its holder
-        gets twice the time, in case only reports were lost.
+        If the holder must have noticed the same partition as the claimant, it reports every second,
+        so the short challenge timeout applies. That timeout is doubled for a claimant in a minority
+        partition, because the minority should lose and perhaps only the holder's reports were lost.
+
+        In all other cases, the holder may not know about the problem and may be reporting at the
+        steady-state interval, so it has until its own report deadline. This applies if the claimant
+        still sees the holder, if the holder never saw the claimant, or if no challenge is open yet.
+
+        A recent false positive can extend either limit.
         """
-        answer_ms, report = (
-            self.policy.challenge_timeout_ms,
-            self.holder.report if self.holder else None,
-        )
-        promised_ms = report.next_report_within_ms if report else 0
-        patience_ms = liveness.false_positive_grace_ms(self.state, promised_ms, self.now_ms)
-        if self._both_see_the_cut(claimant) and self.challenge_opened_at_ms is not None:
-            return max(patience_ms, answer_ms * (2 if self.is_in_minority(claimant) else 1))
-        return max(patience_ms, answer_ms, promised_ms + REPORT_SLACK_MS)
+        timeout_ms = self.policy.challenge_timeout_ms
+        report = self.holder.report if self.holder else None
+        interval_ms = report.next_report_within_ms if report else 0
+        grace_ms = liveness.false_positive_grace_ms(self.state, interval_ms, self.now_ms)
+        if self._is_partition_visible_to_both(claimant) and self.challenge_opened_at_ms is not None:
+            return max(grace_ms, timeout_ms * (2 if self.is_in_minority(claimant) else 1))
+        return max(grace_ms, timeout_ms, interval_ms + REPORT_SLACK_MS)
 
     @staticmethod
     def is_in_minority(node: Node) -> bool:
-        """Whether the node has no quorum, in a cluster where only one side can."""
+        """Return True if the node lacks quorum and only one partition can have quorum."""
         report = node.report
         return (
             report is not None
@@ -296,32 +360,46 @@ class RuleContext:
         )
 
     def _is_joining(self, node: Node) -> bool:
+        """Return True if the node reports having joined the cluster, but no member confirms it."""
         return node.instance_id in self.state.membership.joining
 
-    def _could_vouch(self, node: Node) -> bool:
-        """Whether this is a standby that would have met a real newcomer, or serves instead."""
+    def _is_available_standby(self, node: Node) -> bool:
+        """Return True if the node is a confirmed, available standby node outside any minority."""
         is_standby = node is not self.holder and not self._is_joining(node)
         return is_standby and not self.unavailable_reason(node) and not self.is_in_minority(node)
 
-    def _both_see_the_cut(self, claimant: Node) -> bool:
-        mine, theirs = claimant.report, self.holder.report if self.holder else None
-        if mine is None or theirs is None or self._is_joining(claimant):
+    def _is_partition_visible_to_both(self, claimant: Node) -> bool:
+        """Return True if the holder, if alive, must also have noticed the loss of contact.
+
+        That is the case if the claimant has lost contact with the holder, and the holder's last
+        report listed the claimant as a member. A joining claimant is not trusted on this.
+        """
+        claimant_report, holder_report = (
+            claimant.report,
+            self.holder.report if self.holder else None,
+        )
+        if claimant_report is None or holder_report is None or self._is_joining(claimant):
             return False
-        lost_sight = theirs.node_name not in mine.members or theirs.node_name in mine.suspects
-        return lost_sight and mine.node_name in theirs.members
+        has_lost_holder = (
+            holder_report.node_name not in claimant_report.members
+            or holder_report.node_name in claimant_report.suspects
+        )
+        return has_lost_holder and claimant_report.node_name in holder_report.members
 
     @cached_property
     def has_holder_responded(self) -> bool:
-        """Whether the holder claimed after the challenge was opened, and freshly."""
+        """Return True if the holder has a fresh claim that arrived after any challenge opened."""
         report = self.holder.report if self.holder and self.is_claiming(self.holder) else None
         return report is not None and report.received_at_ms > (self.challenge_opened_at_ms or 0)
 
     @cached_property
     def drift_grace_ms(self) -> int:
-        """How long a grant is settled before drift is put right.
+        """Return how long after a move the arbiter waits before it repairs drift.
 
-        Twice as long for each time in a row that EC2 had it there: a holder that denies its
-        address costs less and less. One that was elsewhere indeed is put right at once again.
+        Drift means that the holder's instance metadata does not show the IP. The wait doubles, up
+        to a limit, each consecutive time that EC2 turns out to have the IP on the holder after all.
+        A holder with wrong metadata therefore causes fewer and fewer EC2 calls. Real drift resets
+        the wait.
         """
         return self.policy.drift_grace_ms << min(
             self.address.false_drift_count, MAX_DRIFT_DOUBLINGS
@@ -329,17 +407,17 @@ class RuleContext:
 
     @property
     def is_paused(self) -> bool:
-        """Whether only orders move the address."""
+        """Return True if an operator has paused automatic failover for the cluster."""
         return self.now_ms < self.state.paused_until_ms
 
     @property
     def is_moving_before_deadline(self) -> bool:
-        """Whether a move is under way whose call may still be made or land."""
+        """Return True if a move is in progress and its EC2 call may still start or complete."""
         return self.is_moving and self.now_ms < self.address.deadline_ms
 
     @property
     def is_moving(self) -> bool:
-        """Whether a move is under way."""
+        """Return True if the IP has been granted and EC2 has not yet confirmed the move."""
         return self.address.phase is Phase.MOVING
 
     @cached_property
@@ -349,6 +427,7 @@ class RuleContext:
         That is the node where EC2 last had it, and any node whose instance metadata shows it. While
         another resource agent also moves the address, it can be on any node.
         """
+        # With no nodes to exclude, this returns every interface that EC2 last had the IP on.
         address, interfaces = self.address, self.address.targets_excluding(())
         is_anywhere = self.holder is not None and liveness.is_moved_externally(
             self.holder, address.resource
@@ -368,7 +447,8 @@ class RuleContext:
     def is_target_stopped(self) -> bool:
         """Return True if the target of an unfinished move is known not to run the service.
 
-        If the target reports that it cannot tell, as during a restart, its previous state counts.
+        If the target cannot determine the resource's state, for example during a restart, its last
+        known state counts.
         """
         if not self.is_moving or self.holder is None:
             return False
@@ -397,30 +477,39 @@ class RuleContext:
             is_recent = node.report is not None and node.report.sent_at_ms >= after_ms
             return is_recent and self.resource_state(node) in liveness.NOT_RUNNING_STATES
 
-        may_serve = [
+        possibly_serving = [
             node
             for node in self.possible_locations
             if not has_reported_stopped(node, since_ms) and not liveness.shutdown_state(node)
         ]
         # A node that keeps reporting "stopped" blocks the move only until its next report.
         return min(
-            may_serve, key=lambda n: has_reported_stopped(n, 0) and self.is_fresh(n), default=None
+            possibly_serving,
+            key=lambda node: has_reported_stopped(node, 0) and self.is_fresh(node),
+            default=None,
         )
 
     @property
     def location(self) -> Node | None:
-        """Return the node to show as having the address: the holder, unless its move is waiting."""
+        """Return the node to display as having the IP, or None if the IP has no holder.
+
+        That is the holder, unless the move to the holder is waiting and the holder's instance
+        metadata does not show the IP. In that case, it is the node that blocks the move.
+        """
         report = self.holder.report if self.holder else None
         has_arrived = report is not None and self.address.ip in (report.public_ips or ())
         return self.holder if has_arrived else self.move_blocked_by or self.holder
 
     @property
     def read_set(self) -> tuple[ReportVersion, ...]:
-        """The reports that must still be the newest when the decision is committed."""
+        """Return the versions of the holder's and the claimants' reports.
+
+        A decision is committed only if these reports are still the newest.
+        """
         nodes = filter(None, (self.holder, *self.claimants))
         return get_report_versions(self.state, [node.instance_id for node in nodes])
 
     def node_name(self, instance_id: str | None) -> str:
-        """The Pacemaker name of an instance, for sentences."""
+        """Return an instance's Pacemaker node name for a message, or its ID if it has no name."""
         node = self.state.nodes.get(instance_id) if instance_id else None
-        return node.name if node else (instance_id or "nobody")
+        return node.name if node else (instance_id or "no node")

@@ -1,8 +1,12 @@
-"""Who belongs to a cluster: instances that have shared a Corosync membership with a member.
+"""Track which instances belong to a cluster.
 
-An image carries names, tags and files, but not a live membership. Each report names the instances
-that its agent has met in one. The first members are a holder and those that it has met, so a copy
-cannot found the cluster while the original holds the address.
+An instance is a *member* if it has shared a Corosync membership with another member. Names, tags
+and files are not proof, because an instance launched from a member's image has them too. Each
+report lists the node's *peers*, which are the instances that its agent has seen in a membership.
+
+The first members are a *holder* (a node that has a floating IP) and its peers, so a clone cannot
+found the cluster while the original holds the IP. A *joining* instance names a member as its peer,
+but no member has confirmed that yet. Any other instance is *unverified*.
 """
 
 from __future__ import annotations
@@ -16,81 +20,128 @@ from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import ClusterState, Membership, Node, Phase
 
 
-def update_membership(snapshot: ClusterState, report: NodeReport) -> Membership:
-    """The membership after a report that the snapshot has taken in."""
-    known, node = remove_terminated(snapshot), report.instance_id
-    living = snapshot.nodes.keys() - _terminated(snapshot)
-    if node not in living:
-        return known
-    if not known.members:
-        return _founded(snapshot, report)
-    peers = living.intersection(report.peers) - {node}
-    holders = living.intersection(a.holder for a in snapshot.addresses.values())
-    belongs = not {node, *report.peers}.isdisjoint((*known.members, *known.joining))
-    if node in known.members or (node in holders and belongs):
-        return _admitted(known, {node, *peers})
-    if belongs:
-        return _admitted(known, (), joining={node})
-    if holders.isdisjoint(known.members) and _serves(snapshot, node):
-        # An operator has made a copy the original. The old nodes must not take the address back.
-        return _admitted(Membership(), holders | peers)
-    # A node that has just joined sees the others before it learns which instances they are.
-    is_sure = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
-    if is_sure and report.corosync_cluster and node not in (*holders, *known.unverified):
-        known = replace(known, unverified={**known.unverified, node: report.corosync_cluster})
-    return known
+def update_membership(state: ClusterState, report: NodeReport) -> Membership:
+    """Return the cluster's membership after a report, which `state` must already include.
+
+    A report from a member admits the sender's peers. Any other sender becomes a member, joining or
+    unverified, depending on its peers and on whether it holds an IP.
+    """
+    membership = remove_terminated(state)
+    sender_id = report.instance_id
+    living = state.nodes.keys() - _find_terminated(state)
+    if sender_id not in living:
+        return membership
+    if not membership.members:
+        return _build_first_membership(state, report)
+    peers = living.intersection(report.peers) - {sender_id}
+    holders = living.intersection(a.holder for a in state.addresses.values())
+    is_connected = not {sender_id, *report.peers}.isdisjoint(
+        (*membership.members, *membership.joining)
+    )
+    if sender_id in membership.members or (sender_id in holders and is_connected):
+        return _admit(membership, {sender_id, *peers})
+    if is_connected:
+        return _admit(membership, (), joining={sender_id})
+    if holders.isdisjoint(membership.members) and _is_serving(state, sender_id):
+        # An operator has moved the service to a clone. The membership starts over, so that the old
+        # nodes cannot take the IP back.
+        return _admit(Membership(), holders | peers)
+    # A node that has just joined sees the other nodes before it learns their instance IDs. Do not
+    # list it as unverified until it has identified all of them or is waiting for an IP.
+    is_conclusive = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
+    if (
+        is_conclusive
+        and report.corosync_cluster
+        and sender_id not in (*holders, *membership.unverified)
+    ):
+        membership = replace(
+            membership, unverified={**membership.unverified, sender_id: report.corosync_cluster}
+        )
+    return membership
 
 
-def remove_terminated(snapshot: ClusterState, gone: Collection[str] = ()) -> Membership:
-    """The membership without terminated instances; `gone` are those that sent no event."""
-    known, ended = snapshot.membership, _terminated(snapshot).union(gone)
-    members = tuple(i for i in known.members if i not in ended)
+def remove_terminated(state: ClusterState, also_terminated: Collection[str] = ()) -> Membership:
+    """Return the membership without terminated instances. It is empty if no member remains.
+
+    `also_terminated` lists instances to remove although no EC2 event reported their termination.
+    """
+    membership, terminated = state.membership, _find_terminated(state).union(also_terminated)
+    members = tuple(
+        instance_id for instance_id in membership.members if instance_id not in terminated
+    )
     if not members:
         return Membership()
-    living = snapshot.nodes.keys() - ended
-    joining = tuple(i for i in known.joining if i in living)
-    return Membership(members, joining, {i: c for i, c in known.unverified.items() if i in living})
+    living = state.nodes.keys() - terminated
+    joining = tuple(instance_id for instance_id in membership.joining if instance_id in living)
+    return Membership(
+        members,
+        joining,
+        {
+            instance_id: cluster_name
+            for instance_id, cluster_name in membership.unverified.items()
+            if instance_id in living
+        },
+    )
 
 
-def is_kept_without_tag(snapshot: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
-    """Whether it stays without its tag: whoever changes tags must not end the failover.
+def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
+    """Return True if a node stays registered although it no longer has this cluster's tag.
 
-    A member with the tag of another cluster stays for as long as it reports to this one.
+    Members and holders stay, because a change of tags must not disable failover. `tagged_for` is
+    the cluster that the node's tag names now, or "" if it has no tag. A member that is tagged for
+    another cluster stays only as long as it keeps reporting to this cluster.
     """
-    is_member = node.instance_id in snapshot.membership.members
+    is_member = node.instance_id in state.membership.members
     if tagged_for:
         return is_member and liveness.is_fresh(node, now_ms)
-    return is_member or any(a.holder == node.instance_id for a in snapshot.addresses.values())
+    return is_member or any(a.holder == node.instance_id for a in state.addresses.values())
 
 
-def _founded(snapshot: ClusterState, report: NodeReport) -> Membership:
-    """Waits neither for a grant nor for the peers' reports: a copy's claim would be quicker."""
-    node = snapshot.nodes[report.instance_id]
-    places = {address.holder or address.interface_id for address in snapshot.addresses.values()}
-    met = {node.instance_id, *report.peers} - _terminated(snapshot)
-    founds = len(met) > 1 and places & {node.instance_id, node.interface_id}
-    return _admitted(Membership(), met if founds else ())
+def _build_first_membership(state: ClusterState, report: NodeReport) -> Membership:
+    """Return the sender and its peers as the first members, if the sender has a floating IP.
+
+    The result is empty if the sender has no floating IP or no peer. An IP that has no holder yet
+    counts if it is on the sender's interface. This function does not wait for a grant or for the
+    peers' reports, because a clone could claim the IP in the meantime.
+    """
+    node = state.nodes[report.instance_id]
+    ip_locations = {address.holder or address.interface_id for address in state.addresses.values()}
+    founders = {node.instance_id, *report.peers} - _find_terminated(state)
+    can_found = len(founders) > 1 and ip_locations & {node.instance_id, node.interface_id}
+    return _admit(Membership(), founders if can_found else ())
 
 
-def _admitted(
-    known: Membership, members: Collection[str], joining: Collection[str] = ()
+def _admit(
+    membership: Membership, members: Collection[str], joining: Collection[str] = ()
 ) -> Membership:
-    inside = {*known.members, *members}
-    waiting = {*known.joining, *joining} - inside
-    strangers = {i: c for i, c in known.unverified.items() if i not in inside | waiting}
-    return Membership(tuple(sorted(inside)), tuple(sorted(waiting)), strangers)
+    """Return the membership with these members and joining instances added.
+
+    Each instance is listed only under its most trusted status.
+    """
+    all_members = {*membership.members, *members}
+    all_joining = {*membership.joining, *joining} - all_members
+    unverified = {
+        instance_id: cluster_name
+        for instance_id, cluster_name in membership.unverified.items()
+        if instance_id not in all_members | all_joining
+    }
+    return Membership(tuple(sorted(all_members)), tuple(sorted(all_joining)), unverified)
 
 
-def _serves(snapshot: ClusterState, instance_id: str) -> bool:
+def _is_serving(state: ClusterState, instance_id: str) -> bool:
+    """Return True if the instance holds and serves an IP, and no failover request is pending."""
     return any(
         (address.holder, address.phase) == (instance_id, Phase.SETTLED)
-        and liveness.get_resource_state(snapshot.nodes[instance_id], resource) == "started"
-        for resource, address in snapshot.addresses.items()
-    ) and not any(address.request for address in snapshot.addresses.values())
+        and liveness.get_resource_state(state.nodes[instance_id], resource) == "started"
+        for resource, address in state.addresses.items()
+    ) and not any(address.request for address in state.addresses.values())
 
 
-def _terminated(snapshot: ClusterState) -> set[str]:
-    nodes = snapshot.nodes.items()
+def _find_terminated(state: ClusterState) -> set[str]:
+    """Return the IDs of the nodes that EC2 has reported as terminating or terminated."""
+    nodes = state.nodes.items()
     return {
-        i for i, node in nodes if liveness.shutdown_state(node) in ("shutting-down", "terminated")
+        instance_id
+        for instance_id, node in nodes
+        if liveness.shutdown_state(node) in ("shutting-down", "terminated")
     }

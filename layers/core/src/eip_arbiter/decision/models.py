@@ -1,6 +1,21 @@
-"""The values that a decision is made from: one snapshot of one cluster.
+"""The immutable data that decisions are made from, and the types of decisions.
 
-Plain frozen data. Times are the arbiter's milliseconds, identities are EC2 instance ids.
+Times are milliseconds since the epoch on the arbiter's clock. Nodes are identified by their EC2
+instance IDs.
+
+Terms:
+
+- A *floating IP* (`Address`) is an Elastic IP, or an *overlay IP*, which is a private IP that VPC
+  route tables direct to a node.
+- A *claim* is a node's report that Pacemaker is starting or running an IP's resource there.
+- A *grant* makes a node the *holder* of an IP and increments the IP's *term*.
+- A *challenge* begins when another node claims an IP or loses contact with its holder.
+- *Drift* means that an IP is no longer on its holder, although the arbiter did not move it.
+- A *failover request* is an operator's request to move an IP to a target node.
+- An *incarnation* identifies one run of a node's agent. The pair (incarnation, seq) orders a node's
+  reports.
+- The *outbox* holds history entries that may not have been copied to the history yet.
+- A *tombstone* identifies the last report of a removed node.
 """
 
 from __future__ import annotations
@@ -16,33 +31,51 @@ from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, RequestProgress, ResourceState
 from eip_contract.vote import REFUSED, Ballot, Vote
 
-# The times that a decision obeys.
-#
-# Milliseconds throughout. `docs/timing.md` argues the defaults, and says how they fit together.
-
 DRIFT_RULE = "R080"
+"""The ID of the rule that repairs drift."""
 MANUAL_RULE = "move-ip"
-"""Stands for the rule where an operator moved the address: the only grant without a claim."""
+"""Used in place of a rule ID for an operator's manual move, the only grant without a claim."""
+ELASTIC_IP = "elastic-ip"
+"""The `Address.kind` of an Elastic IP."""
 EXCLUSIVE_QUORUM_MODES = ("majority", "device")
-"""Where quorum means that no other side has it; in `two_node` both halves have it."""
-MAX_DRIFT_DOUBLINGS = 4
+"""The quorum modes in which only one partition can have quorum. In `two_node` mode, both can."""
+SHUTDOWN_STATES = ("stopping", "stopped", "shutting-down", "terminated")
+"""The EC2 states of an instance that is shutting down or off, in the order in which they occur."""
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+MAX_DRIFT_DOUBLINGS = 4
+"""How many times the wait before a drift repair can double, so that real drift is still fixed."""
 FRESH_FACTOR = 2
+"""For how many report intervals a report stays fresh. Two intervals tolerate one lost report."""
 FRESH_SLACK_MS = 2_000
+"""Extra time for which a report stays fresh, to allow for delivery delays."""
 REPORT_SLACK_MS = 1_000
+"""How late a holder's report may be before the holder counts as silent."""
 MAX_REPORT_DELAY_MS = 30_000
-"""What EventBridge delivers later than this is no evidence any more. Shorter than the time in which
-an instance stops and starts again: who speaks so long after EC2's word is not going."""
+"""The longest delivery delay after which a report still counts as evidence. This is less than the
+time that an instance needs to stop and start again, so a node that reports this long after an EC2
+shutdown event is not shutting down."""
+MAX_INCARNATION_AHEAD_SECONDS = 300
+"""How far an incarnation, which starts as the time in seconds, may be ahead of the actual time."""
+MAX_TOMBSTONES = 4
+"""How many tombstones a cluster keeps. The stored item must stay small, and delayed reports from
+more removed nodes than this are not expected at the same time."""
+FINGERPRINT_PREFIX_LENGTH = 10
+"""How many hexadecimal digits of a request's fingerprint are derived from the request's ID."""
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """Deployed times.
+    """The timeouts that decisions use. docs/timing.md explains the defaults and how they relate.
 
-    `answer_ms`: how long a challenged holder may be silent. `move_ms`: from a grant until somebody
-    else may resume it. `retry_ms`: the same after EC2 refused the call. `drift_ms`: from a
-    settlement until it counts that the holder's metadata service does not show the address.
-    `alert_report_ms`: the reports' cadence in an alarm.
+    Attributes:
+        challenge_timeout_ms: How long a challenged holder may be silent.
+        move_timeout_ms: How long after a grant another invocation may resume the move.
+        retry_delay_ms: How long after EC2 refused a move the move may be resumed.
+        drift_grace_ms: How long after a move the IP may be missing from the holder's instance
+            metadata before that counts as drift.
+        fast_report_ms: The interval at which nodes report during a challenge.
+        function_timeout_ms: How long an invocation of the arbitration function can run.
+        ec2_call_ms: How long an EC2 call can take.
     """
 
     challenge_timeout_ms: int = 3_000
@@ -69,32 +102,51 @@ def build_location_id(targets: Mapping[str, str]) -> str:
 
 def list_targets(location_id: str) -> set[str]:
     """Return the IDs of the interfaces and gateways in a plain or composite ID."""
-    return {target for _, target in _split(location_id) if target}
+    return {target for _, target in _split_location(location_id) if target}
 
 
 def describe_location(location_id: str) -> str:
     """Return a plain or composite ID as text for a message."""
     return ", ".join(
         f"{target or 'nowhere'} by {table}" if table else target
-        for table, target in _split(location_id)
+        for table, target in _split_location(location_id)
     )
 
 
-def _split(location_id: str) -> list[tuple[str, str]]:
+def _split_location(location_id: str) -> list[tuple[str, str]]:
     """Return (route table, target) pairs; the table is empty for a plain ID."""
     parts = (part.rpartition("=") for part in location_id.split(","))
     return [(table, target) for table, _, target in parts]
 
 
-# A report as the state has it.
+# Cluster state and history.
 
 
 @dataclass(frozen=True, slots=True)
 class LastReport:
-    """What the arbiter keeps of a node's newest report, and when it received it.
+    """The parts of a node's newest report that the arbiter stores.
 
-    `late_ms`: how long EventBridge had it before, beyond what its time stamp of whole seconds can
-    tell; 0 when it came at once.
+    Attributes:
+        received_at_ms: When the arbiter received the report.
+        incarnation: The run of the agent that sent the report.
+        seq: The report's sequence number within that run.
+        next_report_within_ms: The interval within which the node's next report is due.
+        node_name: The node's name in Pacemaker.
+        pacemaker_state: The node's state in Pacemaker, such as "online" or "standby".
+        quorate: Whether the node's partition has quorum.
+        quorum_mode: How Corosync determines quorum, such as "majority" or "two_node".
+        members: The names of the nodes in the node's partition.
+        resources: The state of each monitored resource on the node, by resource name.
+        suspects: For how many milliseconds each lost peer has been unreachable, by node name.
+        awaiting: The resources that the node starts or runs without knowing of a grant to it.
+        failing: The node's failing health checks.
+        public_ips: The public IPs in the instance metadata, or None if that could not be read.
+        request: The node's progress on a failover request that targets it.
+        delay_ms: How long the report was in transit, beyond the one-second resolution of its
+            timestamp. It is 0 if the report arrived immediately.
+        left: Whether the agent stopped because the cluster no longer uses the arbiter.
+        followed: The resources whose IP is moved by another resource agent, such as awseip.
+        ballot: The state of the node's quorum device, if it has one.
     """
 
     received_at_ms: int
@@ -119,12 +171,12 @@ class LastReport:
 
     @property
     def sent_at_ms(self) -> int:
-        """When EventBridge took it from the node, at the latest."""
+        """Return the latest time at which the node can have sent the report."""
         return self.received_at_ms - self.delay_ms
 
     @classmethod
-    def from_report(cls, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> LastReport:
-        """Keeps what decisions need; clocks and places of the node stay behind."""
+    def from_report(cls, report: NodeReport, received_at_ms: int, delay_ms: int = 0) -> LastReport:
+        """Extract the fields that decisions need, which excludes the node's clock and location."""
         return cls(
             received_at_ms=received_at_ms,
             incarnation=report.incarnation,
@@ -141,31 +193,31 @@ class LastReport:
             failing=report.failing,
             public_ips=report.public_ips,
             request=report.request,
-            delay_ms=late_ms,
+            delay_ms=delay_ms,
             left=report.left,
             followed=report.followed,
             ballot=report.ballot,
         )
 
 
-# Who belongs to a cluster, as a value; `members` says how it changes.
-
-
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """Instance ids. Without `members` nobody is a stranger: no two nodes have met, or none is left.
+    """The instances that belong to a cluster. The `membership` module updates this record.
 
-    `joining` say that they have met a member, which no member has confirmed. Anybody could say so,
-    so they get an address only if no standby is left, and not from a holder that reports as it
-    promised. `strangers`: those that people were told about, with their Corosync cluster's name.
+    Attributes:
+        members: The IDs of instances that have shared a Corosync membership with a member. This is
+            empty until two nodes have seen each other, and after all members are terminated. While
+            it is empty, every node is trusted.
+        joining: The IDs of instances that name a member as a peer, which no member has confirmed.
+            Any instance could report that, so a joining instance gets an IP only if no standby node
+            is available, and never from a holder that reports on time.
+        unverified: The Corosync cluster name of each other instance that operators have been
+            notified about, by instance ID.
     """
 
     members: tuple[str, ...] = ()
     joining: tuple[str, ...] = ()
     unverified: Mapping[str, str] = field(default_factory=dict)
-
-
-# The structured part of a history entry. Programs read these fields and never the message.
 
 
 class RequestOutcome(Enum):
@@ -190,18 +242,20 @@ class TagChange(Enum):
 
 @dataclass(frozen=True, slots=True)
 class HistoryFacts:
-    """What one step did. A field that does not apply to the step is empty.
+    """The structured fields of a history entry. Programs read these and never the message.
+
+    A field that does not apply to the entry is empty.
 
     Attributes:
-        node: Name of the node that gets, keeps or is to get the IP, or that is removed.
-        previous_node: Name of the node that had the IP before the grant or the request.
-        claimant: Name of the node whose claim is refused in a split-brain.
-        request_id: The failover request that the step accepts or carries out.
-        ended_request_id: The failover request that the step ends.
+        node: The name of the node that gets or keeps the IP, is a request's target, or is removed.
+        previous_node: The name of the node that had the IP before the grant or the request.
+        claimant: The name of the node whose claim is refused in a split-brain.
+        request_id: The failover request that was accepted or applied.
+        ended_request_id: The failover request that ended.
         request_outcome: How that request ended. None if a newer release wrote an unknown value.
-        by: The operator who asked for the step.
+        by: The operator who requested the action.
         until_ms: When a pause ends.
-        tag_change: What a change of EC2 tags did.
+        tag_change: The effect of a change of EC2 tags.
         reason: Why the IP was granted or the request ended. This text is only displayed.
     """
 
@@ -217,7 +271,7 @@ class HistoryFacts:
     reason: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """Return the fields that are set, as the table and the `history` response have them."""
+        """Return the non-empty fields in the format of the table and the `history` response."""
         values = {
             "node": self.node,
             "previous_node": self.previous_node,
@@ -253,34 +307,33 @@ NO_FACTS = HistoryFacts()
 _OUTCOMES = {outcome.value: outcome for outcome in RequestOutcome}
 _TAG_CHANGES = {change.value: change for change in TagChange}
 
-ELASTIC_IP = "elastic-ip"
-
 
 class Phase(Enum):
-    """Where a move stands: `MOVING` from the grant's commit until EC2 was seen to agree."""
+    """The progress of a move. An IP is `MOVING` from its grant until EC2 confirms the move."""
 
     SETTLED = "settled"
     MOVING = "moving"
 
 
-SHUTDOWN_STATES = ("stopping", "stopped", "shutting-down", "terminated")
-"""The states of an instance that goes away, in the order in which it goes through them."""
-
-
 def list_superseded_states(state: str) -> tuple[str, ...]:
-    """The states that `state` replaces if EC2 tells both of the same second, itself included.
+    """Return `state` and the shutdown states that precede it.
 
-    EC2's events tell whole seconds and come in any order.
+    EC2's events have timestamps in whole seconds and arrive in any order. An event therefore
+    replaces a stored event of the same second only if the stored state is in this list.
     """
     return (*takewhile(lambda earlier: earlier != state, SHUTDOWN_STATES), state)
 
 
 @dataclass(frozen=True, slots=True)
 class InstanceStateEvent:
-    """EC2's own word that an instance goes away.
+    """An EC2 event that reports that an instance is shutting down or off.
 
-    It holds for the incarnation that the node's agent had then: an agent that starts again is the
-    proof that the instance came back.
+    Attributes:
+        state: The instance's EC2 state, such as "stopping".
+        at_ms: The time of the event.
+        incarnation: The incarnation of the node's agent when the event was recorded. The event
+            applies only to that incarnation, because a restarted agent proves that the instance is
+            running again.
     """
 
     state: str
@@ -290,14 +343,26 @@ class InstanceStateEvent:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A registered instance and the interface that gets addresses.
+    """A registered instance and its network interface for floating IPs.
 
-    `private_ips` are that interface's, the primary one first: EC2 keeps one Elastic IP for each.
-    `own_elastic_ips` are by private address, of all interfaces, those that are not the cluster's.
-    `wrong_tags`: which of its tags cannot be taken as they are, and what is taken instead.
-    `takes_any`: packets for addresses that are not its own reach it as well.
-    `registered_for` is the incarnation of the agent for which all this was looked up;
-    `alarm_since_ms`: since when the node's reports raise an alarm, unbroken.
+    Attributes:
+        instance_id: The EC2 instance ID.
+        interface_id: The ID of the network interface that receives floating IPs.
+        private_ips: That interface's private IPs, with the primary IP first. EC2 allows one Elastic
+            IP per private IP.
+        priority: The node's preference among otherwise equal claimants. Higher values win.
+        nofailover: Whether a tag excludes the node from automatic failover.
+        own_elastic_ips: The Elastic IPs on any of the instance's interfaces that do not belong to
+            the cluster, by private IP.
+        tag_errors: A description of invalid tags and of the values used instead, or "".
+        source_dest_check_off: Whether EC2's source/destination check is off, so that the interface
+            receives packets for IPs other than its own.
+        has_multiple_interfaces: Whether the instance has more than one network interface.
+        registered_incarnation: The agent's incarnation when the fields above were read from EC2.
+        report: The node's newest report, or None if it has never reported.
+        challenge_since_ms: Since when every report of the node has suspected a peer or awaited a
+            grant, or None if the newest report does neither.
+        ec2_event: The last EC2 event about the instance shutting down, if any.
     """
 
     instance_id: str
@@ -316,21 +381,25 @@ class Node:
 
     @property
     def name(self) -> str:
-        """The Pacemaker node name, or the instance id while the node has never reported."""
+        """Return the Pacemaker node name, or the instance ID if the node has never reported."""
         return self.report.node_name if self.report else self.instance_id
 
     @property
     def ballot(self) -> Ballot:
-        """What its quorum device said last."""
+        """Return the last reported state of the node's quorum device, or an all-zero ballot."""
         return (self.report and self.report.ballot) or Ballot()
 
     @property
     def instance_id_if_unambiguous(self) -> str:
-        """Its id if that names the interface too, since it has only one. Else ""."""
+        """Return the instance ID if the instance has only one network interface, or else ""."""
         return "" if self.has_multiple_interfaces else self.instance_id
 
     def interface_problem(self, private_ip_index: int | None) -> str | None:
-        """That an address for this private address can never come here, in words, or None."""
+        """Return why the node's interface cannot take a floating IP, or None if it can.
+
+        `private_ip_index` is the index of the private IP that an Elastic IP maps to, or None for an
+        overlay IP. The result is a phrase that follows the node's name.
+        """
         if private_ip_index is None:
             return None if self.source_dest_check_off else "has EC2's source/destination check on"
         if private_ip_index < len(self.private_ips):
@@ -338,21 +407,28 @@ class Node:
         return f"has no private address number {private_ip_index}"
 
     def displaced_elastic_ip(self, private_ip_index: int | None) -> str | None:
-        """Its own Elastic IP that an address for this private address would throw off, or None."""
+        """Return the node's own Elastic IP that a floating IP at this index would displace."""
         return self.own_elastic_ips.get(self.private_ip(private_ip_index))
 
     def private_ip(self, index: int | None) -> str:
-        """The private address with this number, "" without one."""
+        """Return the private IP at this index, or "" if the index is None or out of range."""
         return "" if index is None or self.interface_problem(index) else self.private_ips[index]
 
 
 @dataclass(frozen=True, slots=True)
 class FailoverRequest:
-    """An operator's preference for one node, for an address and the rest of its group.
+    """An operator's request to move a floating IP and the rest of its resource group to a node.
 
-    The target's agent has Pacemaker start the service there, and while the order stands the
-    target's claim wins. With `force` the agent first lifts the target's failures, bans and standby.
-    `holder` is who had the address then.
+    The target's agent has Pacemaker start the service on the target. While the request is pending,
+    the target's claim wins.
+
+    Attributes:
+        id: The request's ID, which makes retries idempotent.
+        target: The instance ID of the target node.
+        force: Whether the agent first clears the target's failures, bans and standby mode.
+        issued_at_ms: When the request was accepted.
+        until_ms: When the request times out.
+        previous_holder: The instance that held the IP when the request was accepted, or "".
     """
 
     id: str
@@ -364,24 +440,29 @@ class FailoverRequest:
 
     @property
     def fingerprint(self) -> str:
-        """What is remembered of it: short, since the state has to stay small."""
-        return fingerprint_prefix(self.id) + _digest(f"{self.target} {self.force}")[:6]
+        """Return a hash of the ID, target and `force`, shortened to keep the state small."""
+        return fingerprint_prefix(self.id) + _sha256_hex(f"{self.target} {self.force}")[:6]
 
 
-FINGERPRINT_PREFIX_LENGTH = 10
+def fingerprint_prefix(request_id: str) -> str:
+    """Return the prefix that the fingerprints of all failover requests with this ID share."""
+    return _sha256_hex(request_id)[:FINGERPRINT_PREFIX_LENGTH]
 
 
-def fingerprint_prefix(order_id: str) -> str:
-    """How every mark of an order with this id begins."""
-    return _digest(order_id)[:FINGERPRINT_PREFIX_LENGTH]
-
-
-def _digest(text: str) -> str:
+def _sha256_hex(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
 class Takeover(NamedTuple):
-    """A move off a silent node (R070), and how many wrong moves there were before it."""
+    """A failover from a silent holder, recorded in order to detect a false positive.
+
+    The failover was a false positive if the old holder keeps reporting without a restart.
+
+    Attributes:
+        incarnation: The incarnation of the old holder's agent.
+        at_ms: When the failover was granted.
+        earlier_false_positives: The cluster's count of false positives before this failover.
+    """
 
     incarnation: int
     at_ms: int
@@ -390,23 +471,42 @@ class Takeover(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """One floating address and the grant in force.
+    """A floating IP and its current grant.
 
-    `kind`: how AWS has it, for those who carry out and tell. `private_ip_index`: on which private
-    address of a node; None for one that belongs to a node's interface as a whole, of which no
-    metadata service tells. `association_id`, `interface_id`: where EC2 had it last.
-    `changed_at_ms`: the last grant or settlement. `rule`: that of the grant in force.
-    `ended_orders`: the marks of the last orders, the newest last, so that asking again does
-    nothing. `denials`: so often in a row the holder denied it, and EC2 had it there.
-    `require_address`: the service must not start until EC2 has moved the address.
-    `denied_term`: the last one whose move EC2 said no to.
-    `throttled`: EC2's rate limit stopped the last try to move it.
-    `target_stopped`: during the unfinished move, the holder was last known not to run the service.
-    `answers`: by instance id, what those are told who ask for it. `taken`: see `wrong_moves`.
-    `granted_at_ms`: the last grant that was not for drift. `moves_in_a_row`: automatic
-    ones, each within an hour of the one before.
-    Until its first grant, `found_at_ms`: when it was first seen where it is; `foreign`: that is
-    outside the cluster. `advice`: how to tag it for this stack, where it names none; not stored.
+    Attributes:
+        resource: The name of the IP's Pacemaker resource.
+        allocation_id: The identifier of the IP in AWS. For an Elastic IP, its allocation ID.
+        ip: The IP address.
+        private_ip_index: The index of the node's private IP that an Elastic IP maps to. It is None
+            for an overlay IP, which belongs to the whole interface and is not in instance metadata.
+        holder: The instance that the IP is granted to, or None.
+        term: The number of the current grant. Each grant increments it.
+        phase: Whether EC2 has confirmed the move to the holder.
+        association_id: The IP's last known association in EC2.
+        interface_id: The IP's last known location in EC2; see `build_location_id`.
+        deadline_ms: When another invocation may resume the unfinished move.
+        changed_at_ms: The time of the last grant or the last confirmation of a move.
+        rule: The ID of the rule that made the current grant.
+        request: The pending failover request, if any.
+        ended_requests: The fingerprints of recently ended requests, oldest first. They ensure that
+            a retried request has no effect.
+        replies: The replies to the nodes that are asking for the IP, by instance ID.
+        takeovers: Recent failovers from silent holders, by the end of the old holder's instance ID.
+        granted_at_ms: The time of the last grant that was not a drift repair.
+        consecutive_failovers: The number of consecutive automatic failovers, each within an hour of
+            the previous grant.
+        false_drift_count: How many consecutive times the holder reported the IP as missing although
+            EC2 had it on the holder.
+        tag_errors: A description of the IP's invalid tags, or "".
+        require_address: Whether the service must not start until EC2 has moved the IP.
+        denied_term: The last term in which EC2 denied the move.
+        throttled: Whether EC2's rate limit stopped the last attempt to move the IP.
+        target_stopped: Whether the unfinished move's target was last known not to run the service.
+        kind: The type of IP. The rules ignore it; it is used to move and to describe the IP.
+        discovered_at_ms: When the IP was first seen at its location. The first grant resets it to
+            0.
+        is_foreign: Whether that location is outside the cluster. The first grant clears it.
+        stack_tag_advice: How to tag the IP for this stack if its tags name no stack. Not stored.
     """
 
     resource: str
@@ -439,31 +539,41 @@ class Address:
     stack_tag_advice: str = field(default="", compare=False)
 
     def targets_excluding(self, nodes: Iterable[Node]) -> set[str]:
-        """Return the targets that EC2 has for this IP, except the interfaces of these nodes."""
+        """Return the interfaces and gateways that EC2 last had the IP on, except on `nodes`."""
         return list_targets(self.interface_id or "") - {node.interface_id for node in nodes}
 
     @property
     def is_denied(self) -> bool:
-        """Whether EC2 said no to the move under way."""
+        """Return True if EC2 denied the move that is in progress."""
         return self.phase is Phase.MOVING and self.denied_term == self.term
 
     @property
     def split_brain_claimant(self) -> str | None:
-        """In a split-brain, the instance that first claimed it though the holder answers."""
-        rivals = [(a.at_ms, instance) for instance, a in self.replies.items() if a.is_split_brain]
+        """Return the ID of the first instance that contests the IP in a split-brain, or None."""
+        rivals = [
+            (reply.at_ms, instance_id)
+            for instance_id, reply in self.replies.items()
+            if reply.is_split_brain
+        ]
         return min(rivals)[1] if rivals else None
 
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """One line of a cluster's history.
+    """One entry in a cluster's history. It is committed together with the change it describes.
 
-    It is part of the commit that it tells of: `version` is the state's version after that commit,
-    so no two steps share a line, and a step that is written again stays one line. `kind` is grant
-    or note. `evidence`: the reports that were known then, by instance id, as JSON.
-
-    `rule` is the rule ID or the operator's action, and `facts` has the step's other fields. `text`
-    is only displayed. An entry from an older release has an empty `rule` and no facts.
+    Attributes:
+        cluster_id: The ID of the cluster.
+        version: The state's version after the commit. It identifies the entry, so two changes never
+            share an entry, and writing an entry again creates no duplicate.
+        resource: The Pacemaker resource of the affected IP.
+        term: The term of that IP.
+        at_ms: The time of the change.
+        kind: Either "grant" or "note".
+        message: The description for operators. This text is only displayed.
+        evidence: The reports that were known at the time, as a JSON object by instance ID.
+        rule: The rule ID or the operator's action. It is empty in entries from older releases.
+        facts: The structured fields. They are empty in entries from older releases.
     """
 
     cluster_id: str
@@ -479,17 +589,19 @@ class HistoryEntry:
 
     @property
     def prefixed_message(self) -> str:
-        """The rule and the text as one line."""
+        """Return the message, prefixed with the rule if the entry has one."""
         return f"{self.rule}: {self.message}" if self.rule else self.message
-
-
-MAX_INCARNATION_AHEAD_SECONDS = 300
-"""An incarnation begins as the time in seconds, and no clock may be further ahead than this."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """Which report of a node was its newest when it was forgotten: an older one is no news."""
+    """The last report of a removed node. It prevents a delayed report from restoring the node.
+
+    Attributes:
+        incarnation: The incarnation of that report.
+        seq: The sequence number of that report.
+        received_at_ms: When the arbiter received that report.
+    """
 
     incarnation: int
     seq: int
@@ -498,13 +610,22 @@ class Tombstone:
 
 @dataclass(frozen=True, slots=True)
 class ClusterState:
-    """A cluster at one instant; `version` changes with every committed decision.
+    """The stored state of one cluster at one point in time.
 
-    `paused_until_ms`: until then nothing is granted but by order; 0 when it is not paused.
-    `paused_by`: who paused it and why, "" if nobody said; `pause_replaced`: the pause before it.
-    `table_id`: made once with the state; a new table has another one, and its terms begin anew.
-    `waiting`: lines that were committed and may not be in the history yet, the oldest first.
-    `former`: what nodes that were forgotten had said last, the oldest first.
+    Attributes:
+        cluster_id: The ID of the cluster.
+        version: A counter that changes with every committed decision.
+        nodes: The registered nodes, by instance ID.
+        addresses: The floating IPs, by Pacemaker resource name.
+        paused_until_ms: Until when automatic failover is paused, or 0 if it is not paused.
+        table_id: An ID that is generated when the state is created. A new ID, as in a new table,
+            tells the agents that terms have restarted.
+        outbox: Committed history entries that may not be in the history yet, oldest first.
+        tombstones: The last reports of removed nodes, by instance ID, oldest first.
+        paused_by: Who paused the cluster and why, or "" if that was not given.
+        replaced_pause: A description of the pause that the current pause replaced, or "".
+        membership: The instances that are known to belong to the cluster.
+        votes: The quorum device's response to each node that requested its vote, by instance ID.
     """
 
     cluster_id: str
@@ -522,27 +643,36 @@ class ClusterState:
 
     @property
     def vote_holder(self) -> str:
-        """The instance that has Corosync's third vote, "" for none; see `votes`."""
+        """Return the ID of the instance that has the quorum device's vote, or "" if none has it."""
         return next((i for i, vote in self.votes.items() if vote.state != REFUSED), "")
 
     @property
     def is_empty(self) -> bool:
-        """Whether it is no cluster: one that has left, or whose first node is being registered."""
+        """Return True if the cluster was removed or its first node is still being registered."""
         return not (self.nodes or self.addresses)
 
     @property
     def verified_nodes(self) -> Mapping[str, Node]:
-        """The nodes without strangers, whose reports decide nothing."""
-        known = self.membership
-        if not known.members:
+        """Return the nodes whose reports may affect decisions, by instance ID.
+
+        These are the members, the joining nodes and the holders. If the cluster has no members, all
+        nodes count.
+        """
+        membership = self.membership
+        if not membership.members:
             return self.nodes
-        own = {*known.members, *known.joining, *(a.holder for a in self.addresses.values())}
-        return {instance: node for instance, node in self.nodes.items() if instance in own}
+        trusted_ids = {
+            *membership.members,
+            *membership.joining,
+            *(a.holder for a in self.addresses.values()),
+        }
+        return {instance: node for instance, node in self.nodes.items() if instance in trusted_ids}
 
     def find_nodes(self, name: str) -> tuple[Node, ...]:
-        """The registered nodes that this name can mean: one instance id, or whoever says the name.
+        """Return the node with this instance ID, or else all verified nodes with this name.
 
-        A name is only what a node says of itself, so two of them are no reason to choose one.
+        Nodes report their own names, so several nodes can have the same name. All of them are
+        returned, because there is no basis for choosing among them.
         """
         if name in self.nodes:
             return (self.nodes[name],)
@@ -574,21 +704,27 @@ class ClusterState:
         return replace(state, nodes=nodes, tombstones=build_tombstones(self, instance_ids))
 
     def cleared(self, table_id: str) -> ClusterState:
-        """Return the state of a cluster that has left.
+        """Return the state that remains after the cluster is removed from the arbiter.
 
-        The version continues, so that a delayed write still conflicts. The new table ID tells the
-        agents that terms start again.
+        The version is kept, so that a delayed write still conflicts. The new table ID tells the
+        agents that terms have restarted.
         """
         state = self.with_pause(0)
         return replace(state, nodes={}, addresses={}, membership=Membership(), table_id=table_id)
 
 
-# What a decision can be. Each is a type of its own and says its rule and one plain sentence.
+# Decisions.
 
 
 @dataclass(frozen=True, slots=True)
 class ReportVersion:
-    """A report that a decision rested on: if a newer one is there, the decision must not stand."""
+    """Identifies a report that a decision is based on. A newer report invalidates the decision.
+
+    Attributes:
+        instance_id: The node that sent the report.
+        incarnation: The run of the agent that sent the report.
+        seq: The report's sequence number within that run.
+    """
 
     instance_id: str
     incarnation: int
@@ -596,10 +732,10 @@ class ReportVersion:
 
 
 def get_report_versions(
-    snapshot: ClusterState, instance_ids: Collection[str]
+    state: ClusterState, instance_ids: Collection[str]
 ) -> tuple[ReportVersion, ...]:
-    """The newest reports of these nodes, of those that have one."""
-    nodes = [snapshot.nodes[i] for i in instance_ids if i in snapshot.nodes]
+    """Return the versions of these nodes' newest reports, skipping nodes without a report."""
+    nodes = [state.nodes[i] for i in instance_ids if i in state.nodes]
     return tuple(
         ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
         for node in nodes
@@ -609,7 +745,13 @@ def get_report_versions(
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """Nothing changes; `calm` where nothing is going on either, so that nobody need be told."""
+    """A decision to change nothing.
+
+    Attributes:
+        rule: The ID of the deciding rule.
+        message: The explanation for operators.
+        is_routine: Whether nothing noteworthy is happening, so the decision need not be reported.
+    """
 
     rule: str
     message: str
@@ -618,9 +760,17 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """The address stays; an answer or an order changes. One that is `quiet` makes no history.
+    """A decision that leaves the IP in place but changes replies, a request or a waiting move.
 
-    `starts_waiting` records that an unfinished move waits because its target has stopped.
+    Attributes:
+        rule: The ID of the deciding rule.
+        message: The explanation for operators.
+        read_set: The reports that must still be the newest when the decision is committed.
+        replies: The new value of `Address.replies`.
+        request: The new value of `Address.request`.
+        is_quiet: Whether to omit the history entry.
+        facts: The structured fields of the history entry.
+        starts_waiting: Whether an unfinished move begins to wait because its target has stopped.
     """
 
     rule: str
@@ -635,7 +785,16 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The address goes, or goes again, to `holder` under a new term."""
+    """A decision to move the IP to a node under a new term.
+
+    Attributes:
+        rule: The ID of the deciding rule.
+        message: The explanation for operators.
+        read_set: The reports that must still be the newest when the decision is committed.
+        holder: The instance that gets the IP. In a drift repair, it is the current holder.
+        takeovers: The new value of `Address.takeovers`. If None or empty, the old value is kept.
+        facts: The structured fields of the history entry.
+    """
 
     rule: str
     message: str
@@ -647,7 +806,16 @@ class Grant:
 
 @dataclass(frozen=True, slots=True)
 class Resume:
-    """A move that nobody finished is carried on under its own term, by whoever commits this."""
+    """A decision to continue an unfinished move under its existing term.
+
+    The invocation that commits this decision performs the move.
+
+    Attributes:
+        rule: The ID of the deciding rule.
+        message: The explanation for operators.
+        read_set: The reports that must still be the newest when the decision is committed.
+        target_stopped: The new value of `Address.target_stopped`.
+    """
 
     rule: str
     message: str
@@ -661,25 +829,24 @@ Decision = Keep | Update | Grant | Resume
 Change = Update | Grant | Resume
 """A decision that has to be committed before anything is done."""
 
-# What stays of nodes that are forgotten, and of the addresses that they hold. Pure.
 
-MAX_TOMBSTONES = 4
-"""An item stays small; nobody keeps back the reports of so many lost nodes at once."""
+def build_tombstones(state: ClusterState, instance_ids: Collection[str]) -> dict[str, Tombstone]:
+    """Return the cluster's tombstones after these nodes are removed, oldest first.
 
-
-def build_tombstones(snapshot: ClusterState, instance_ids: Collection[str]) -> dict[str, Tombstone]:
-    """What is kept of forgotten nodes once these are forgotten too, the oldest first.
-
-    Not a number that no clock chose: an operator forgets such a node so that it is heard again.
+    The tombstone of a node that is reporting again is dropped. A node whose incarnation is
+    implausibly far in the future gets no tombstone, because an operator removes such a node
+    precisely so that its reports are accepted again.
     """
-    leaving = {i: snapshot.nodes[i].report for i in instance_ids if i in snapshot.nodes}
-    back = {node.instance_id for node in snapshot.nodes.values() if node.report}
-    kept = {i: former for i, former in snapshot.tombstones.items() if i not in back}
-    kept |= {
-        instance: Tombstone(report.incarnation, report.seq, report.received_at_ms)
-        for instance, report in leaving.items()
+    last_reports = {i: state.nodes[i].report for i in instance_ids if i in state.nodes}
+    reporting_ids = {node.instance_id for node in state.nodes.values() if node.report}
+    tombstones = {
+        i: tombstone for i, tombstone in state.tombstones.items() if i not in reporting_ids
+    }
+    tombstones |= {
+        instance_id: Tombstone(report.incarnation, report.seq, report.received_at_ms)
+        for instance_id, report in last_reports.items()
         if report is not None
         and report.incarnation - report.sent_at_ms // 1000 <= MAX_INCARNATION_AHEAD_SECONDS
     }
-    newest = sorted(kept.items(), key=lambda entry: (entry[1].received_at_ms, entry[0]))
-    return dict(newest[-MAX_TOMBSTONES:])
+    oldest_first = sorted(tombstones.items(), key=lambda entry: (entry[1].received_at_ms, entry[0]))
+    return dict(oldest_first[-MAX_TOMBSTONES:])

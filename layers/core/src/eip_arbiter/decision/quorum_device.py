@@ -1,8 +1,15 @@
-"""Which half of a two-node cluster gets Corosync's third vote: an address of no kind.
+"""Decide which node of a partitioned two-node cluster gets the quorum device's vote.
 
-A node that is alone in its membership asks. The holder of the addresses comes first, and the other
-node gets the vote only where the rules would give it the addresses. Unlike an address, a vote
-cannot be taken from a node: it stands until that node has surely stopped casting it.
+The arbiter acts as a Corosync quorum device, whose vote gives one of the two nodes quorum. A node
+that is alone in its Corosync membership requests the vote with the *ballot* in its report. A *ring*
+is the sequence number of a Corosync membership.
+
+The *holder*, which is the node that has the floating IPs, has priority. The other node gets the
+vote only if the rules would grant it the IPs. Unlike an IP, a vote cannot be taken away from a
+node, so it stays assigned until that node has certainly stopped casting it.
+
+A vote is LENT (valid while the node's reports reach the arbiter), KEPT (valid even if they do not),
+RECALLED (the node must return it) or REFUSED (another node has it).
 """
 
 from __future__ import annotations
@@ -26,15 +33,32 @@ from eip_arbiter.decision.models import (
 )
 
 VOTE_EXPIRY_MS = LEASE_MS + DEVICE_TIMEOUT_MS
-SOONER_MS = 500
-"""A holder has this much less time than for an address: Corosync waits only 3 s for the answer."""
-TRIAL_MS = 15_000
-"""A Pacemaker that gains quorum waits 5 s, and may then take a while to start the service."""
+"""How long after a node's last report a lent vote has certainly expired. This is the node's lease
+plus the time for which Corosync counts the last vote of an agent that died."""
+TIMEOUT_REDUCTION_MS = 500
+"""How much shorter the holder's time to respond is for the vote than for an IP. Corosync waits only
+3 s for the quorum device."""
+RECALL_GRACE_MS = 15_000
+"""How long a node has the vote before it can be recalled. After gaining quorum, Pacemaker waits 5 s
+and may then need some time to start the service."""
+
+_VOTE_MESSAGES = {
+    LENT: "has the quorum device's vote only while it reports: the other node is back",
+    KEPT: "keeps the quorum device's vote even if AWS is unreachable: the other node is down",
+    RECALLED: "must return the quorum device's vote: it cannot run the service",
+}
+"""The history message for each change of a vote's state. It follows the node's name."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteDecision:
-    """The answers by instance id; `sentence` is None unless they are news for the history."""
+    """A change to the quorum device's votes.
+
+    Attributes:
+        votes: The new response to each node's ballot, by instance ID.
+        message: The text for the history, or None if the change needs no history entry.
+        read_set: The reports that must still be the newest when the change is committed.
+    """
 
     votes: Mapping[str, Vote]
     message: str | None
@@ -42,120 +66,218 @@ class VoteDecision:
 
 
 @dataclass(frozen=True)
-class _AsIfClaimed(RuleContext):
-    """A node without quorum starts nothing, so its question stands for its claim."""
+class _VoteContext(RuleContext):
+    """A rule context that treats a node's request for the vote as a claim of the IP.
 
-    asker: Node
+    A node without quorum starts no resources, so it cannot make a real claim.
+
+    Attributes:
+        requester: The node that requests the vote.
+    """
+
+    requester: Node
 
     @cached_property
     def best_claimant(self) -> Node | None:
-        is_idle = self.asker.report and self.asker.report.pacemaker_state == "standby"
+        """Return the requester, or None if an automatic failover to it is not allowed."""
+        is_in_standby_mode = (
+            self.requester.report and self.requester.report.pacemaker_state == "standby"
+        )
         return (
-            None if is_idle or self.is_paused or self.ineligible_reason(self.asker) else self.asker
+            None
+            if is_in_standby_mode or self.is_paused or self.ineligible_reason(self.requester)
+            else self.requester
         )
 
 
-def decide_vote(snapshot: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
-    """What changes of the answers, or None."""
-    own, free = snapshot.verified_nodes.values(), replace(snapshot, votes={})
-    healed = max((n.ballot.last_full_ring for n in own if liveness.is_fresh(n, now_ms)), default=0)
-    # Rings begin anew on a new disk, so those of a node that has never met its peer do not compare.
-    fresh = [n for n in own if n.ballot.needs_vote and liveness.is_fresh(n, now_ms)]
-    asking = [n for n in fresh if n.ballot.ring > healed or not n.ballot.last_full_ring]
-    alone = [n for n in own if n in asking or (n.ballot.needs_vote and n.ballot.ring > healed)]
-    if not snapshot.addresses or not (asking or snapshot.votes):
-        return None
-    policy = replace(policy, challenge_timeout_ms=policy.challenge_timeout_ms - SOONER_MS)
-    cases = (
-        RuleContext(free, address, policy, now_ms) for _, address in sorted(free.addresses.items())
+def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
+    """Decide which node gets the vote, and return the change or None if nothing changes.
+
+    The node that has the vote keeps it while that node is isolated and may still cast it. Otherwise
+    the vote goes to the first requester that qualifies. All other requesters are refused.
+    """
+    nodes = state.verified_nodes.values()
+    state_without_votes = replace(state, votes={})
+    last_full_ring = max(
+        (node.ballot.last_full_ring for node in nodes if liveness.is_fresh(node, now_ms)), default=0
     )
-    case = min(cases, key=lambda each: (not each.holder, bool(each.holder_release_reason)))
-    voter, vote = snapshot.nodes.get(snapshot.vote_holder), snapshot.votes.get(snapshot.vote_holder)
-    rested_on = get_report_versions(snapshot, {snapshot.vote_holder, case.address.holder or ""})
-    if voter in alone and vote and vote.is_for_ballot(voter.ballot) and _stands(case, voter):
-        word = RECALLED if _is_to_yield(case, voter, vote, asking) else _term(case, voter)
-        news = f"{voter.name} {_SAID[word]}" if word != vote.state else None
-        vote = vote._replace(state=word)
+    # A request from before the nodes were last together is out of date. Ring numbers restart on a
+    # new disk, so this test does not apply to a node that has never seen its peer.
+    fresh_requesters = [
+        node for node in nodes if node.ballot.needs_vote and liveness.is_fresh(node, now_ms)
+    ]
+    requesters = [
+        node
+        for node in fresh_requesters
+        if node.ballot.ring > last_full_ring or not node.ballot.last_full_ring
+    ]
+    # A node that has stopped reporting may still be isolated and casting the vote.
+    isolated = [
+        node
+        for node in nodes
+        if node in requesters or (node.ballot.needs_vote and node.ballot.ring > last_full_ring)
+    ]
+    if not state.addresses or not (requesters or state.votes):
+        return None
+    policy = replace(
+        policy, challenge_timeout_ms=policy.challenge_timeout_ms - TIMEOUT_REDUCTION_MS
+    )
+    contexts = (
+        RuleContext(state_without_votes, address, policy, now_ms)
+        for _, address in sorted(state_without_votes.addresses.items())
+    )
+    # One IP decides for the cluster, preferably an IP that its holder has not released.
+    context = min(
+        contexts,
+        key=lambda candidate: (not candidate.holder, bool(candidate.holder_release_reason)),
+    )
+    vote_holder = state.nodes.get(state.vote_holder)
+    vote = state.votes.get(state.vote_holder)
+    read_set = get_report_versions(state, {state.vote_holder, context.address.holder or ""})
+    if (
+        vote_holder in isolated
+        and vote
+        and vote.is_for_ballot(vote_holder.ballot)
+        and _may_still_cast_vote(context, vote_holder)
+    ):
+        vote_state = (
+            RECALLED
+            if _should_recall_vote(context, vote_holder, vote, requesters)
+            else _choose_vote_state(context, vote_holder)
+        )
+        message = (
+            f"{vote_holder.name} {_VOTE_MESSAGES[vote_state]}" if vote_state != vote.state else None
+        )
+        vote = vote._replace(state=vote_state)
     else:
-        has_it = case.holder.interface_id if case.holder else case.address.interface_id
-        asking.sort(key=lambda node: (node.ballot.votes_returned, node.interface_id != has_it))
-        voter, why = next(((n, why) for n in asking if (why := _earned(case, n))), (None, ""))
-        if voter is None:
-            return VoteDecision({}, None, rested_on) if snapshot.votes else None
-        vote = Vote(_term(case, voter), voter.ballot.ring, voter.ballot.votes_returned, now_ms)
-        news = f"{voter.name} gets the third vote: {why}"
-    refused = {n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.votes_returned) for n in asking}
-    votes = {**refused, voter.instance_id: vote}
-    return VoteDecision(votes, news, rested_on) if votes != snapshot.votes else None
+        active_interface_id = (
+            context.holder.interface_id if context.holder else context.address.interface_id
+        )
+        # Prefer a node that has not returned the vote yet, and then the node that has the IP.
+        requesters.sort(
+            key=lambda node: (node.ballot.votes_returned, node.interface_id != active_interface_id)
+        )
+        vote_holder, reason = next(
+            (
+                (node, reason)
+                for node in requesters
+                if (reason := _reason_to_give_vote(context, node))
+            ),
+            (None, ""),
+        )
+        if vote_holder is None:
+            return VoteDecision({}, None, read_set) if state.votes else None
+        vote = Vote(
+            _choose_vote_state(context, vote_holder),
+            vote_holder.ballot.ring,
+            vote_holder.ballot.votes_returned,
+            now_ms,
+        )
+        message = f"{vote_holder.name} gets the quorum device's vote: {reason}"
+    refused = {
+        node.instance_id: Vote(REFUSED, node.ballot.ring, node.ballot.votes_returned)
+        for node in requesters
+    }
+    votes = {**refused, vote_holder.instance_id: vote}
+    return VoteDecision(votes, message, read_set) if votes != state.votes else None
 
 
-_SAID = {
-    LENT: "has the third vote only while it reports: the other node is back",
-    KEPT: "keeps the third vote even without AWS: the other node is out",
-    RECALLED: "is to give the third vote back: it cannot run the service",
-}
-
-
-def _is_out(node: Node) -> bool:
+def _is_down(node: Node) -> bool:
+    """Return True if the node's Pacemaker is offline or its instance is shutting down or off."""
     is_offline = node.report is not None and node.report.pacemaker_state == "offline"
     return is_offline or liveness.shutdown_state(node) is not None
 
 
-def _stands(case: RuleContext, voter: Node) -> bool:
-    """Return True if the node may still cast the vote. Only `force` overrides `keeps_vote`."""
-    orders = (address.request for address in case.state.addresses.values())
-    is_forced = any(o and o.force and o.target != voter.instance_id for o in orders)
-    is_kept = voter.ballot.keeps_vote and not is_forced
-    return not _is_out(voter) and (is_kept or _was_heard(case, voter))
+def _may_still_cast_vote(context: RuleContext, vote_holder: Node) -> bool:
+    """Return True if the node that has the vote may still be casting it.
+
+    A lent vote expires some time after the node's last report. A vote that the node has declared it
+    will keep does not expire, unless an operator forces a failover to another node.
+    """
+    requests = (address.request for address in context.state.addresses.values())
+    is_forced = any(
+        request and request.force and request.target != vote_holder.instance_id
+        for request in requests
+    )
+    is_kept = vote_holder.ballot.keeps_vote and not is_forced
+    return not _is_down(vote_holder) and (is_kept or _has_reported_recently(context, vote_holder))
 
 
-def _was_heard(case: RuleContext, node: Node) -> bool:
-    return node.report is not None and case.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS
+def _has_reported_recently(context: RuleContext, node: Node) -> bool:
+    """Return True if the node reported so recently that a vote lent to it would still be valid."""
+    return node.report is not None and context.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS
 
 
-def _earned(case: RuleContext, node: Node) -> str | None:
-    """Why a vote that is free goes to this node, or None."""
-    holder = case.holder
-    has_moved_on = case.holder_release_reason and case.best_claimant and not case.is_paused
-    if _is_out(node) or (node is holder and has_moved_on):
+def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
+    """Return why the node should get the unassigned vote, or None if it should not."""
+    holder = context.holder
+    is_failover_due = (
+        context.holder_release_reason and context.best_claimant and not context.is_paused
+    )
+    if _is_down(node) or (node is holder and is_failover_due):
         return None
     if node is holder:
-        return f"it has {case.address.ip}"
-    if holder and _is_out(holder):
-        return f"{holder.name} is off, or has left"
-    # Whatever a holder says of its address, it may run more, and is about to ask.
-    will_ask = holder and holder.ballot.ring and not holder.ballot.needs_vote
-    if node.ballot.reconnected or (will_ask and not case.is_holder_silent(node)):
+        return f"it has {context.address.ip}"
+    if holder and _is_down(holder):
+        return f"{holder.name} is shut down or has left the cluster"
+    # A holder with a working quorum device may be about to request the vote. Wait for it even if it
+    # has released this IP, because it may run other resources. Also wait if this node has only just
+    # reconnected, because an AWS outage may explain the holder's silence.
+    may_request_soon = holder and holder.ballot.ring and not holder.ballot.needs_vote
+    if node.ballot.reconnected or (may_request_soon and not context.is_holder_silent(node)):
         return None
-    asked = _AsIfClaimed(case.state, case.address, case.policy, case.now_ms, node)
-    grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, asked)
+    vote_context = _VoteContext(
+        context.state, context.address, context.policy, context.now_ms, node
+    )
+    grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, vote_context)
     if isinstance(grant, Grant) and grant.holder == node.instance_id:
-        return f"{grant.facts.reason}, as by {grant.rule}"
-    return "an operator ordered it" if case.request_for(node) else None
+        return f"{grant.facts.reason} (rule {grant.rule})"
+    return "an operator requested it" if context.request_for(node) else None
 
 
-def _term(case: RuleContext, voter: Node) -> str:
-    """Nobody else can need the vote while the other node is off, or has long been silent."""
-    others = (n for n in case.state.verified_nodes.values() if n is not voter and not _is_out(n))
-    return LENT if any(_was_heard(case, node) for node in others) else KEPT
+def _choose_vote_state(context: RuleContext, vote_holder: Node) -> str:
+    """Return LENT if another node might need the vote, or KEPT if none can.
+
+    A node cannot need the vote while it is down or has been silent for a long time.
+    """
+    others = (
+        node
+        for node in context.state.verified_nodes.values()
+        if node is not vote_holder and not _is_down(node)
+    )
+    return LENT if any(_has_reported_recently(context, node) for node in others) else KEPT
 
 
-def _is_to_yield(case: RuleContext, voter: Node, vote: Vote, asking: list[Node]) -> bool:
-    """Whether the node has had its chance and cannot serve, and the other has not had one."""
-    state = voter.report.resources.get(case.address.resource) if voter.report else None
-    # A holder that is only kept from the service may be so on purpose, and the other node with it.
-    is_barred = (
+def _should_recall_vote(
+    context: RuleContext, vote_holder: Node, vote: Vote, requesters: list[Node]
+) -> bool:
+    """Return True if the node with the vote cannot serve and another requester should try.
+
+    The node with the vote first gets time to start the service. The other requester must be able to
+    take over, and must not have returned the vote before.
+    """
+    state = (
+        vote_holder.report.resources.get(context.address.resource) if vote_holder.report else None
+    )
+    # If the holder may not run the resource although the resource has not failed, the restriction
+    # may be intentional and may apply to the other node too.
+    cannot_run = (
         state is not None
         and state.could_run is False
-        and (voter is not case.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
+        and (vote_holder is not context.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
     )
-    if voter not in asking or case.is_claiming(voter) or case.now_ms - vote.at_ms < TRIAL_MS:
+    if (
+        vote_holder not in requesters
+        or context.is_claiming(vote_holder)
+        or context.now_ms - vote.at_ms < RECALL_GRACE_MS
+    ):
         return False
     others = (
-        n
-        for n in asking
-        if n is not voter and not (n.ballot.votes_returned or case.cannot_take_over_reason(n))
+        node
+        for node in requesters
+        if node is not vote_holder
+        and not (node.ballot.votes_returned or context.cannot_take_over_reason(node))
     )
-    return bool(is_barred or case.cannot_take_over_reason(voter)) and any(
-        _earned(case, node) for node in others
+    return bool(cannot_run or context.cannot_take_over_reason(vote_holder)) and any(
+        _reason_to_give_vote(context, node) for node in others
     )

@@ -1,8 +1,15 @@
-"""What a node is told that asks for an address which the rules leave where it is.
+"""Determine the reply to each node that waits for a floating IP that is not being granted now.
 
-A node asks while its start waits. A `no` fails that start, and Pacemaker bans the node, which then
-cannot claim. So it goes on asking, and each of its reports is judged as if it claimed: a refusal
-lasts as long as its reason. Once the answer is `FREE`, its agent has Pacemaker lift the ban.
+When Pacemaker starts an IP's resource on a node, the start waits for the arbiter's reply: proceed,
+wait or give up. A refusal fails the start, and Pacemaker then *bans* the node from running the
+resource. A banned node cannot claim the IP, so the arbiter evaluates each of its reports as if it
+did, and a refusal lasts as long as its cause. Once the reply is `UNBLOCKED`, the node's agent has
+Pacemaker lift the ban.
+
+The *holder* is the node that the IP is *granted* to. A *claim* is a report that Pacemaker is
+starting or running the resource, and a *claimant* is a node other than the holder that claims the
+IP. In a report, `ResourceState.claim` identifies a start. It is set while the start waits and while
+the start's failure bans the node.
 """
 
 from __future__ import annotations
@@ -26,195 +33,275 @@ from eip_arbiter.decision.models import (
     Update,
 )
 
-RESTART_MS, SILENT_MS = 4_000, 10_000
-"""A refusal outlasts a holder's release, and its silence, by so long: a restart is shorter."""
-QUORUM_MS = 1_500
-"""So much later than the quorate side, a holder may learn that it has lost its quorum."""
+RESTART_GRACE_MS = 4_000
+"""How long a refusal lasts after the holder stops the resource. A restart takes less time."""
+SILENCE_GRACE_MS = 10_000
+"""The minimum time that a refusal lasts after the holder goes silent, in case it is restarting."""
+QUORUM_LOSS_DELAY_MS = 1_500
+"""How much later than the partition with quorum a holder may learn that it has lost quorum."""
 SLOW_MOVE_MS = 4_000
-"""EC2 moves an address within a second or so. Whoever waits longer waits for an outage to end."""
-MEETING_MS = 3_000
-"""A node that has just joined may start before its agent has seen whom it has met."""
-LOOKUP_MS = 7_000
-"""A private address may float in right before the claim. EC2 is asked then, and 5 s later."""
-TRY_AGAIN_MS, TRY_AGAIN_SERVED_MS = 20_000, 300_000
-"""Only another start shows whether EC2 still refuses a node. While another node serves there is no
-hurry, and a Pacemaker that prefers the refused node would stop the service for each try."""
+"""How long a start waits for EC2 to move the IP. A move takes about a second, so a longer delay
+indicates an EC2 outage."""
+PEER_DISCOVERY_MS = 3_000
+"""How long an unverified instance's start waits before it is refused. A node that has just joined
+may start the resource before its agent has identified its peers."""
+EC2_REFRESH_WAIT_MS = 7_000
+"""How long a start waits before it is refused because of cached EC2 data. A private IP may be
+assigned just before the claim, so EC2 is queried at the claim and again 5 s later."""
+RETRY_DELAY_MS = 20_000
+"""How long a node stays banned after EC2 refused it, if no node is serving. Only another start can
+show whether EC2 still refuses the node."""
+RETRY_DELAY_WHILE_SERVED_MS = 300_000
+"""How long such a node stays banned while another node is serving. A retry is not urgent then, and
+if Pacemaker prefers the refused node, each retry stops the service."""
 
 
-def update_replies(case: RuleContext, keep: Keep) -> Keep | Update:
-    """The same decision, or a note of it where an answer changes."""
-    address, answers = case.address, {}
-    for instance, node in case.state.nodes.items():
-        report, before = node.report, address.replies.get(instance, Reply(""))
+def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
+    """Return `keep` if no reply changes, or else an `Update` that stores the new replies.
+
+    The update creates a history entry only when a split-brain begins or ends. R072 is the rule that
+    detects a split-brain, and R999 is the default rule, which applies if no other rule does.
+    """
+    address = context.address
+    replies = {}
+    for instance_id, node in context.state.nodes.items():
+        report, previous_reply = node.report, address.replies.get(instance_id, Reply(""))
         state = report.resources.get(address.resource) if report else None
-        if report is None or state is None or not case.is_fresh(node):
+        if report is None or state is None or not context.is_fresh(node):
             continue
-        asker = _Asker(case, node, report, state, before)
-        if reason := asker.reason(is_split_brain=keep.rule == "R072"):
-            answers[instance] = asker.told(reason)
-    if answers == address.replies:
+        builder = _ReplyBuilder(context, node, report, state, previous_reply)
+        if reason := builder.choose_reason(is_split_brain=keep.rule == "R072"):
+            replies[instance_id] = builder.build_reply(reason)
+    if replies == address.replies:
         return keep
-    sentence, rival = keep.message, replace(address, replies=answers).split_brain_claimant
-    ends = address.split_brain_claimant and not rival and keep.rule == "R999"
-    if ends:
-        holder, it = case.node_name(address.holder), f"{address.ip} ({address.resource})"
-        sentence = f"the split-brain is over; {holder} keeps {it}"
-    is_news = ends or (rival and not address.split_brain_claimant)
+    message = keep.message
+    split_brain_claimant = replace(address, replies=replies).split_brain_claimant
+    has_split_brain_ended = (
+        address.split_brain_claimant and not split_brain_claimant and keep.rule == "R999"
+    )
+    if has_split_brain_ended:
+        holder_name = context.node_name(address.holder)
+        message = f"the split-brain is over; {holder_name} keeps {address.ip} ({address.resource})"
+    is_noteworthy = has_split_brain_ended or (
+        split_brain_claimant and not address.split_brain_claimant
+    )
     facts = HistoryFacts(
-        node=case.node_name(address.holder) if address.holder else "",
-        claimant=case.best_claimant.name if rival and case.best_claimant else "",
+        node=context.node_name(address.holder) if address.holder else "",
+        claimant=context.best_claimant.name
+        if split_brain_claimant and context.best_claimant
+        else "",
     )
     return Update(
         keep.rule,
-        sentence,
-        case.read_set,
-        answers,
+        message,
+        context.read_set,
+        replies,
         address.request,
-        is_quiet=not is_news,
+        is_quiet=not is_noteworthy,
         facts=facts,
     )
 
 
 @dataclass(frozen=True)
-class _Asker:
-    """One node that reports, what it says of the resource, and what it was told before."""
+class _ReplyBuilder:
+    """The logic that chooses the reply to one node about one floating IP.
 
-    case: RuleContext
+    Methods that return a reason return a constant from `eip_contract.reply`, or None.
+
+    Attributes:
+        context: The facts about the IP.
+        node: The node to reply to.
+        report: The node's last report, which is fresh.
+        state: The state of the IP's resource in that report.
+        previous_reply: The stored reply to the node. Its reason is "" if there is none.
+    """
+
+    context: RuleContext
     node: Node
     report: LastReport
     state: ResourceState
-    before: Reply
+    previous_reply: Reply
 
-    def told(self, reason: str) -> Reply:
-        """The answer for a reason; the same as before unless the reason or the claim is new."""
-        if reason == self.before.reason and self._is_same_claim:
-            return self.before
-        return Reply(reason, self.report.incarnation, self.report.seq, self.case.now_ms)
+    def build_reply(self, reason: str) -> Reply:
+        """Return a reply with this reason, reusing the previous reply if it still applies.
+
+        Reusing the reply avoids a write and keeps the time at which the reply was first given.
+        """
+        if reason == self.previous_reply.reason and self._is_same_claim:
+            return self.previous_reply
+        return Reply(reason, self.report.incarnation, self.report.seq, self.context.now_ms)
 
     @property
     def _is_same_claim(self) -> bool:
-        return self.before.is_for_claim((self.report.incarnation, self.state.claim or 0))
+        """Return True if the previous reply was for the node's current start."""
+        return self.previous_reply.is_for_claim((self.report.incarnation, self.state.claim or 0))
 
     @property
     def _is_banned(self) -> bool:
+        """Return True if the node's start has failed and Pacemaker still bans the node for it."""
         return self.state.claim is not None and self.state.state not in liveness.CLAIMING_STATES
 
-    def reason(self, *, is_split_brain: bool) -> str | None:
-        """The reason of its answer; None where the grant says it all, or it does not ask."""
-        if self.node is self.case.holder:
-            found = self._as_holder()
-        elif self.case.request_for(self.node):
-            found = self._without_place()
-        elif self.node.instance_id not in self.case.state.verified_nodes:
-            has_waited = self.state.claim is not None and self.state.for_ms >= MEETING_MS
-            found = reasons.UNVERIFIED if has_waited or self._is_banned else None
-        else:
-            found = self._barred() or self._against_holder(is_split_brain)
-        return found or (reasons.UNBLOCKED if self._is_banned else None)
+    def choose_reason(self, *, is_split_brain: bool) -> str | None:
+        """Return the reason for the node's reply, or None if the node needs no reply.
 
-    def _as_holder(self) -> str | None:
-        """EC2 has not moved the address yet: another node is tried, or the service runs without."""
-        case, address = self.case, self.case.address
+        A node needs no reply if it is not asking for the IP, or if the stored grant already tells
+        it whether to proceed or wait. `is_split_brain` is True if the rules have just found that
+        the holder and another node both claim the IP.
+        """
+        if self.node is self.context.holder:
+            reason = self._reason_for_holder()
+        elif self.context.request_for(self.node):
+            # Only an unusable interface blocks the target of an operator's failover request.
+            reason = self._interface_reason()
+        elif self.node.instance_id not in self.context.state.verified_nodes:
+            has_waited = self.state.claim is not None and self.state.for_ms >= PEER_DISCOVERY_MS
+            reason = reasons.UNVERIFIED if has_waited or self._is_banned else None
+        else:
+            reason = self._blocking_reason() or self._conflict_reason(is_split_brain)
+        return reason or (reasons.UNBLOCKED if self._is_banned else None)
+
+    def _reason_for_holder(self) -> str | None:
+        """Return the reason for the holder's reply while EC2 has not yet moved the IP to it.
+
+        If EC2 denied the move and another node could serve, the holder is refused, so that
+        Pacemaker tries the other node. If the move is slow, the holder may start the service early,
+        unless the service requires the IP and the holder does not have it. Otherwise the result is
+        None.
+        """
+        context, address = self.context, self.context.address
         if address.phase is Phase.SETTLED:
             return None
-        # A call that got no reply may have moved it before EC2 refused the next one.
-        is_shown = address.ip in (self.report.public_ips or ())
-        is_there = is_shown or address.interface_id == self.node.interface_id
-        is_denied = address.is_denied and not is_there
-        wants_it = self.state.claim is not None or self.state.state in liveness.CLAIMING_STATES
-        if is_denied and wants_it and _another_could_serve(case):
+        # Even if EC2 denied the last call, an earlier call that got no response may have moved the
+        # IP.
+        is_in_metadata = address.ip in (self.report.public_ips or ())
+        may_have_ip = is_in_metadata or address.interface_id == self.node.interface_id
+        is_denied = address.is_denied and not may_have_ip
+        wants_ip = self.state.claim is not None or self.state.state in liveness.CLAIMING_STATES
+        if is_denied and wants_ip and _has_usable_standby(context):
             return reasons.EC2_DENIED
-        is_slow = address.throttled or case.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
-        waits = self.state.claim is not None and not self._is_banned
-        has_stayed = is_shown and address.interface_id == self.node.interface_id
-        may_start = not address.require_address or has_stayed
-        return reasons.START_EARLY if waits and is_slow and may_start else None
+        is_slow = address.throttled or context.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
+        is_waiting = self.state.claim is not None and not self._is_banned
+        has_ip = is_in_metadata and address.interface_id == self.node.interface_id
+        may_start = not address.require_address or has_ip
+        return reasons.START_EARLY if is_waiting and is_slow and may_start else None
 
-    def _barred(self) -> str | None:
-        """What keeps the address from this node, whatever the holder does."""
-        case = self.case
+    def _blocking_reason(self) -> str | None:
+        """Return a reason to refuse the node that does not depend on the holder, or None."""
+        context = self.context
         if self.state.claim is None:
             return None
         if self.node.nofailover:
             return reasons.NOFAILOVER
-        if case.is_paused and not case.has_latest_group_grant(self.node):
+        if context.is_paused and not context.has_latest_group_grant(self.node):
             return reasons.PAUSED
-        if case.address.is_foreign and (self._is_banned or self.state.for_ms >= LOOKUP_MS):
+        if context.address.is_foreign and (
+            self._is_banned or self.state.for_ms >= EC2_REFRESH_WAIT_MS
+        ):
             return reasons.IN_USE_ELSEWHERE
         if not self._is_banned:
-            return self._without_place()
-        was, lacks = self.before.reason, self.node.interface_problem(case.address.private_ip_index)
-        stands = was == reasons.EC2_DENIED or (was == reasons.UNUSABLE_INTERFACE and lacks)
-        return was if stands and not self._may_try_again() else None
+            return self._interface_reason()
+        # A node that was refused by EC2 or for its interface stays banned until a retry is due.
+        previous_reason = self.previous_reply.reason
+        interface_problem = self.node.interface_problem(context.address.private_ip_index)
+        still_applies = previous_reason == reasons.EC2_DENIED or (
+            previous_reason == reasons.UNUSABLE_INTERFACE and interface_problem
+        )
+        return previous_reason if still_applies and not self._is_retry_due() else None
 
-    def _without_place(self) -> str | None:
-        waits = self.state.claim is not None and not self._is_banned
-        lacks = self.node.interface_problem(self.case.address.private_ip_index)
+    def _interface_reason(self) -> str | None:
+        """Return `UNUSABLE_INTERFACE` if a waiting node's interface cannot take the IP, or None.
+
+        The node is refused only after the arbiter has had time to refresh its EC2 data.
+        """
+        is_waiting = self.state.claim is not None and not self._is_banned
+        interface_problem = self.node.interface_problem(self.context.address.private_ip_index)
         return (
             reasons.UNUSABLE_INTERFACE
-            if waits and lacks and self.state.for_ms >= LOOKUP_MS
+            if is_waiting and interface_problem and self.state.for_ms >= EC2_REFRESH_WAIT_MS
             else None
         )
 
-    def _may_try_again(self) -> bool:
-        case = self.case
-        waited_ms = case.now_ms - self.before.at_ms
-        if not self._holder_serves() or not (case.holder and case.is_claiming(case.holder)):
-            return waited_ms >= TRY_AGAIN_MS
-        # Where EC2 refuses every node, the service would go round for ever.
-        return waited_ms >= TRY_AGAIN_SERVED_MS and not case.address.is_denied
+    def _is_retry_due(self) -> bool:
+        """Return True if a node that could not get the IP from EC2 may try another start."""
+        context = self.context
+        waited_ms = context.now_ms - self.previous_reply.at_ms
+        if not self._is_holder_serving() or not (
+            context.holder and context.is_claiming(context.holder)
+        ):
+            return waited_ms >= RETRY_DELAY_MS
+        # Do not retry if EC2 denied the move to the holder as well. If EC2 refuses every node, the
+        # service would otherwise move from node to node forever.
+        return waited_ms >= RETRY_DELAY_WHILE_SERVED_MS and not context.address.is_denied
 
-    def _against_holder(self, is_split_brain: bool) -> str | None:
-        """What the holder's own claim means for this node."""
-        case, before, holder = self.case, self.before, self.case.holder
+    def _conflict_reason(self, is_split_brain: bool) -> str | None:
+        """Return the reason for the reply if the node conflicts with the holder, or None.
+
+        A claimant is refused once the holder has confirmed a split-brain, and waits until then. A
+        node that no longer claims the IP stays refused while it is partitioned from a serving
+        holder, unless a new claim would win.
+        """
+        context, previous_reply, holder = self.context, self.previous_reply, self.context.holder
         if holder is None or holder.report is None:
             return None
-        if self.node in case.claimants:
-            # A holder that answered the challenge may have died before this start began.
+        if self.node in context.claimants:
+            # A holder that responded to the challenge may have died before this start began, so a
+            # refusal requires a report from after that. If this node has quorum, the holder also
+            # gets time to notice that it has lost quorum.
             is_quorate = self.report.quorum_mode in EXCLUSIVE_QUORUM_MODES and self.report.quorate
-            due_ms = self.report.received_at_ms - self.state.for_ms + QUORUM_MS * is_quorate
-            has_answered = self.state.claim is None or holder.report.received_at_ms > due_ms
-            was_refused = before.reason == reasons.SPLIT_BRAIN and self._is_same_claim
-            if was_refused or (is_split_brain and has_answered):
+            quorum_delay_ms = QUORUM_LOSS_DELAY_MS if is_quorate else 0
+            respond_after_ms = self.report.received_at_ms - self.state.for_ms + quorum_delay_ms
+            has_responded = (
+                self.state.claim is None or holder.report.received_at_ms > respond_after_ms
+            )
+            was_refused = previous_reply.reason == reasons.SPLIT_BRAIN and self._is_same_claim
+            if was_refused or (is_split_brain and has_responded):
                 return reasons.SPLIT_BRAIN
-            return reasons.CHALLENGE_OPEN if is_split_brain or before.is_split_brain else None
-        is_apart = holder.name in self.report.suspects or holder.name not in self.report.members
-        would_win = case.has_sole_quorum(self.node) or case.has_latest_group_grant(self.node)
-        if not is_apart or would_win or not self._holder_serves():
+            return (
+                reasons.CHALLENGE_OPEN if is_split_brain or previous_reply.is_split_brain else None
+            )
+        is_partitioned = (
+            holder.name in self.report.suspects or holder.name not in self.report.members
+        )
+        would_win = context.has_sole_quorum(self.node) or context.has_latest_group_grant(self.node)
+        if not is_partitioned or would_win or not self._is_holder_serving():
             return None
-        if before.is_split_brain and (self._is_banned or case.challenge_opened_at_ms):
+        if previous_reply.is_split_brain and (self._is_banned or context.challenge_opened_at_ms):
             return reasons.SPLIT_BRAIN
         return reasons.PARTITIONED if self._is_banned else None
 
-    def _holder_serves(self) -> bool:
-        """Whether the holder claims the address, or did until a moment ago."""
-        case, holder, resource = self.case, self.case.holder, self.case.address.resource
+    def _is_holder_serving(self) -> bool:
+        """Return True if the holder claims the IP, or did so recently enough to be restarting."""
+        context, holder, resource = self.context, self.context.holder, self.context.address.resource
         report = holder.report if holder else None
         if holder is None or report is None or liveness.shutdown_state(holder):
             return False
         if report.pacemaker_state == "offline":
             return False
         state = report.resources.get(resource)
-        if state and case.holder_release_reason:
-            since_ms, allowed_ms = report.received_at_ms - state.for_ms, RESTART_MS
+        if state and context.holder_release_reason:
+            since_ms, allowed_ms = report.received_at_ms - state.for_ms, RESTART_GRACE_MS
         else:
             since_ms = liveness.resource_reported_at_ms(holder, resource)
-            allowed_ms = max(SILENT_MS, report.next_report_within_ms + REPORT_SLACK_MS)
-        return self.report.sent_at_ms - max(since_ms, case.address.changed_at_ms) < allowed_ms
+            allowed_ms = max(SILENCE_GRACE_MS, report.next_report_within_ms + REPORT_SLACK_MS)
+        return self.report.sent_at_ms - max(since_ms, context.address.changed_at_ms) < allowed_ms
 
 
-def _another_could_serve(case: RuleContext) -> bool:
-    """Whether Pacemaker could start it on a node that would get it, as far as EC2 has said."""
-    address = case.address
+def _has_usable_standby(context: RuleContext) -> bool:
+    """Return True if another node could run the resource and has not been refused by EC2.
 
-    def could(node: Node) -> bool:
+    The result is False during a pause, because the IP would not move to that node.
+    """
+    address = context.address
+
+    def can_serve(node: Node) -> bool:
         state = node.report.resources.get(address.resource) if node.report else None
-        before = address.replies.get(node.instance_id)
-        if state is None or case.cannot_take_over_reason(node):
+        previous_reply = address.replies.get(node.instance_id)
+        if state is None or context.cannot_take_over_reason(node):
             return False
-        # A ban for a refused start is ours, and ends with the holder's claim.
+        # A ban that results from the arbiter's own refusal is no obstacle, because that ban ends
+        # when the holder's claim ends.
         may_run = state.could_run is not False or state.claim is not None
-        return may_run and not (before and before.reason == reasons.EC2_DENIED)
+        return may_run and not (previous_reply and previous_reply.reason == reasons.EC2_DENIED)
 
-    others = (node for node in case.state.verified_nodes.values() if node is not case.holder)
-    return not case.is_paused and any(map(could, others))
+    others = (node for node in context.state.verified_nodes.values() if node is not context.holder)
+    return not context.is_paused and any(map(can_serve, others))

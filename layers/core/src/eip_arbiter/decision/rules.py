@@ -1,41 +1,45 @@
-"""The rule table: who may have an address.
+"""The rule table that decides which node gets a floating IP.
 
-Pacemaker decides where a service runs. The arbiter decides only whether the address follows, since
-two halves of a cluster may each decide for themselves, and an address can be in one place only.
+Pacemaker decides where a service runs. The arbiter decides only whether the IP follows, because two
+partitions of a cluster may each start the service, and an IP can be on only one node.
 
-A *claim* is a node's report that Pacemaker starts or runs the service there. It counts while it is
-fresh, by the node's own promise of its next report. No rule moves an address without a claim, and
-none leaves it with nobody.
+Terms:
 
-A *stranger* has the tag but has never met a member. Its reports decide nothing: see `members`.
+- A *claim* is a node's report that Pacemaker is starting or running the service on that node. A
+  claim counts only while it is *fresh*, which means that the node's next report is not long
+  overdue. No rule moves an IP without a claim, and no rule leaves an IP without a node.
+- A *grant* makes one node the *holder* of an IP and increments the IP's *term*. The grant is stored
+  before EC2 is called, and only if the reports that it is based on are still the newest. The IP is
+  then *moving* until EC2 confirms the move. An invocation that stalls or crashes cannot confirm a
+  move of an old term, and a later report resumes the move.
+- A *challenge* begins when another node claims the IP or loses contact with the holder.
+- A *reply* tells a claiming node to proceed, wait or give up. See the `replies` module.
+- A *failover request* is an operator's preference for one node, the *target*. The target's agent
+  has Pacemaker start the service, and the resulting claim wins.
+- An *unverified instance* has the cluster's tag but was never seen in the Corosync membership. Its
+  reports do not affect decisions. See the `membership` module.
 
-A *grant* makes one node the holder, under a new *term*. It is written before EC2 is called, and
-only if the reports that it rests on are still the newest. The address is then *moving* until EC2
-agrees. A function that stalls or dies cannot settle an old term, and a later report resumes it.
+A challenge has one of three results:
 
-A *challenge* begins when another node claims the address or loses sight of the holder. Then:
+- The holder has released the IP according to its own report (R061), or EC2 reports that its
+  instance is shutting down (R060). The claim wins.
+- The holder also claims the IP. This is a split-brain, and the holder wins (R072), unless the other
+  node alone has quorum (R071), has the rest of the resource group (R073), or is the target of a
+  failover request (R020).
+- The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker state
+  counts as silent and has not released the IP. After a false positive, holders get more time; see
+  `liveness.false_positive_grace_ms`.
 
-- The holder has let go: it says so (R061), or EC2 says that it is gone (R060). The claim wins.
-- The holder claims too. This is a split-brain, and the holder wins (R072), unless the claimant has
-  a real quorum (R071), the rest of the group (R073) or an operator's order (R020).
-- The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker is
-  silent; it has not let go. After a mistake, holders get longer: see `wrong_moves`.
+Nodes report at three rates, because reports are the main cost. Without a challenge, silence has no
+effect, so one report every 10 s is enough. Both sides notice a partition, so a node that loses a
+peer reports every second without being asked, which makes 3 s of silence meaningful. A holder that
+cannot know about the challenge has until its own report deadline instead. The arbiter has no timer
+and runs only when a report arrives, so a node whose start is waiting reports four times a second.
 
-An *answer* tells a claimant what came of it: yours, wait or no. The node obeys it. A no fails the
-start, and lasts as long as its reason: see `answers`.
-
-An *order* is a preference among claims. The target's agent has Pacemaker start the service, and the
-claim of that start wins: see `orders`.
-
-Nodes report at three *cadences*, because reports are what costs money. While nobody challenges,
-silence decides nothing, so one in 10 s is enough. A cut is seen from both sides, so a node that
-loses a peer reports each second without being asked, and 3 s of silence mean something. A holder
-that cannot know of its challenge gets the time that it promised instead. The arbiter has no timer
-and runs only when a report comes, so a start that waits reports four times a second.
-
-The table is ordered, and the first match wins. A rule is a function of a `Case` that returns its
-decision, or None where it does not apply. It asks the case questions and writes the sentence that a
-person reads at night; it computes nothing itself. Ids are stable and never used again.
+The rules are evaluated in order, and the first rule that applies decides. A rule takes a
+`RuleContext` and returns a decision, or None if the rule does not apply. The context computes the
+facts; the rule tests them and writes the message for the operator. Rule IDs are stable and are
+never reused. The first line of each rule's docstring is published in docs/rules.md.
 """
 
 from __future__ import annotations
@@ -65,194 +69,243 @@ from eip_arbiter.text import quote_untrusted
 
 Rule = Callable[[RuleContext], Decision | None]
 
+REQUEST_READ_TIMEOUT_MS = 20_000
+"""How long a target has to acknowledge a failover request. This allows for several attempts,
+because an agent reads the state every 5 s and reports a request as soon as it has read it."""
 
-def r010_paused(case: RuleContext) -> Decision | None:
-    """The cluster is paused: only an order goes on, or a move or a group that is on its way."""
-    until_ms = case.state.paused_until_ms
-    if case.now_ms >= until_ms or _goes_on(case) or r020_failover_request(case):
+
+def r010_paused(context: RuleContext) -> Decision | None:
+    """Keep the IP on its node while the cluster is paused.
+
+    A pause does not stop a failover request, an unfinished move, or a resource group that has
+    partly moved. The message includes the decision that the rules would make without the pause.
+    """
+    until_ms = context.state.paused_until_ms
+    if context.now_ms >= until_ms or _should_finish_move(context) or r020_failover_request(context):
         return None
-    if case.group_claimant:
-        return r073_group(case)
-    would = evaluate_rules(AUTOMATIC_RULES, case)
-    left_s = (until_ms - case.now_ms) // 1000
-    calm = isinstance(would, Keep) and would.is_routine
-    return Keep("R010", f"paused for {left_s} s more; else, by {would.rule}: {would.message}", calm)
+    if context.group_claimant:
+        return r073_group(context)
+    automatic = evaluate_rules(AUTOMATIC_RULES, context)
+    left_s = (until_ms - context.now_ms) // 1000
+    is_routine = isinstance(automatic, Keep) and automatic.is_routine
+    message = f"paused for {left_s} s more; otherwise {automatic.rule} would apply: "
+    return Keep("R010", message + automatic.message, is_routine)
 
 
-def r020_failover_request(case: RuleContext) -> Decision | None:
-    """An operator's order is over, or its target claims."""
-    order = case.request_address.request
-    if order is None:
+def r020_failover_request(context: RuleContext) -> Decision | None:
+    """End a failover request that is over, or grant the IP to its target once the target claims it.
+
+    One request covers a whole resource group, but it is stored on only one address of the group.
+    Only the decision for that address ends the request.
+    """
+    request = context.request_address.request
+    if request is None:
         return None
-    claim = get_report_versions(case.state, [order.target])
-    if ended := find_request_end(case, order):
+    read_set = get_report_versions(context.state, [request.target])
+    if ended := find_request_end(context, request):
         outcome, reason = ended.outcome, ended.reason
-        back = None if outcome is RequestOutcome.COMPLETED else build_failback_request(case, order)
-        if back:
-            reason += f"; order {back.id} is accepted: {_it(case)} to {case.node_name(back.target)}"
+        failback = (
+            None
+            if outcome is RequestOutcome.COMPLETED
+            else build_failback_request(context, request)
+        )
+        if failback:
+            reason += (
+                f"; failover request {failback.id} was created to move "
+                f"{_describe_address(context)} back to {context.node_name(failback.target)}"
+            )
         facts = HistoryFacts(
-            node=case.node_name(order.target),
-            request_id=back.id if back else "",
-            ended_request_id=order.id,
+            node=context.node_name(request.target),
+            request_id=failback.id if failback else "",
+            ended_request_id=request.id,
             request_outcome=outcome,
             reason=reason,
         )
-        sentence = f"order {order.id} ends: {reason}"
-        note = Update("R020", sentence, claim, case.address.replies, back, facts=facts)
-        return note if case.address.request is order else None
-    target = find_claiming_target(case, order)
-    # Two calls at once could land in either order.
-    if target is None or case.is_moving_before_deadline:
+        message = f"failover request {request.id} ended: {reason}"
+        update = Update("R020", message, read_set, context.address.replies, failback, facts=facts)
+        return update if context.address.request is request else None
+    target = find_claiming_target(context, request)
+    # Wait for a move in progress, because two concurrent EC2 calls could complete in either order.
+    if target is None or context.is_moving_before_deadline:
         return None
-    grant = _grant(case, "R020", target, f"an operator ordered it (order {order.id})")
-    return replace(grant, read_set=claim, facts=replace(grant.facts, request_id=order.id))
+    grant = _build_grant(
+        context, "R020", target, f"an operator requested it (request {request.id})"
+    )
+    return replace(grant, read_set=read_set, facts=replace(grant.facts, request_id=request.id))
 
 
-def r030_moving(case: RuleContext) -> Decision | None:
-    """A move is under way and its deadline has not passed."""
-    if not case.is_moving_before_deadline:
+def r030_moving(context: RuleContext) -> Decision | None:
+    """Wait while a move is in progress and its deadline has not passed."""
+    if not context.is_moving_before_deadline:
         return None
-    left_s = (case.address.deadline_ms - case.now_ms) / 1000
-    return Keep("R030", f"{_it(case)} is being moved; whoever does it has {left_s:.1f} s left")
+    left_s = (context.address.deadline_ms - context.now_ms) / 1000
+    message = f"{_describe_address(context)} is being moved; this attempt has {left_s:.1f} s left"
+    return Keep("R030", message)
 
 
-def r031_resume(case: RuleContext) -> Decision | None:
-    """A move is past its deadline. It resumes, or waits if it could take the IP from a service."""
-    if not _goes_on(case) or liveness.has_left(case.holder):
+def r031_resume(context: RuleContext) -> Decision | None:
+    """Resume an overdue move, or wait if the move could take the IP from a running service.
+
+    The rule does not apply if another node should get the IP by now, or if the move's target has
+    reported that its cluster no longer uses the arbiter. The start of a wait is stored once, as an
+    `Update`.
+    """
+    if not _should_finish_move(context) or liveness.has_left(context.holder):
         return None
-    move = f"the move of {_it(case)} to {_holder(case)} (term {case.address.term})"
+    address, target_name = context.address, _holder_name(context)
+    move = f"the move of {_describe_address(context)} to {target_name} (term {address.term})"
     # A newer report could change whether the move waits, so commits are conditional on the reports.
-    nodes = [case.holder, *(case.possible_locations if case.is_target_stopped else ())]
-    read_set = get_report_versions(case.state, [node.instance_id for node in nodes if node])
-    waits_for = case.move_blocked_by
-    if waits_for is None:
-        message = f"{move} was not finished; it is resumed"
-        return Resume("R031", message, read_set, case.is_target_stopped)
-    reason = f"{_holder(case)} does not run the service, and {waits_for.name} may be running it"
-    message, address = f"{move} is waiting: {reason}", case.address
+    nodes = [context.holder, *(context.possible_locations if context.is_target_stopped else ())]
+    read_set = get_report_versions(context.state, [node.instance_id for node in nodes if node])
+    blocking_node = context.move_blocked_by
+    if blocking_node is None:
+        message = f"{move} did not finish and is being resumed"
+        return Resume("R031", message, read_set, context.is_target_stopped)
+    reason = f"{target_name} does not run the service, and {blocking_node.name} may be running it"
+    message = f"{move} is waiting: {reason}"
     if address.target_stopped:
-        return Keep("R031", message, is_routine=not case.claimants)
+        return Keep("R031", message, is_routine=not context.claimants)
     return Update("R031", message, read_set, address.replies, address.request, starts_waiting=True)
 
 
-def _goes_on(case: RuleContext) -> bool:
-    """Whether a move is under way that is to be finished.
+def _should_finish_move(context: RuleContext) -> bool:
+    """Return True if a move is in progress and should still be completed.
 
-    One that could not be made in time must not bind the address to its node for ever: where the
-    rules would by now give it to another one, that one gets it.
+    A move that missed its deadline must not tie the IP to its target forever. If the automatic
+    rules would now grant the IP to a different node, the move is abandoned.
     """
-    address = case.address
-    if not case.is_moving or case.now_ms < address.deadline_ms:
-        return case.is_moving
-    would = evaluate_rules(AUTOMATIC_RULES, case)
-    return not isinstance(would, Grant) or would.holder == address.holder
+    address = context.address
+    if not context.is_moving or context.now_ms < address.deadline_ms:
+        return context.is_moving
+    automatic = evaluate_rules(AUTOMATIC_RULES, context)
+    return not isinstance(automatic, Grant) or automatic.holder == address.holder
 
 
-def r050_unclaimed(case: RuleContext) -> Decision | None:
-    """Nobody holds the address, and somebody claims it."""
-    if case.address.holder is not None or case.best_claimant is None:
+def r050_unclaimed(context: RuleContext) -> Decision | None:
+    """Grant an IP that has no active node to a node that claims it."""
+    if context.address.holder is not None or context.best_claimant is None:
         return None
-    return _grant(case, "R050", case.best_claimant, "nobody held it")
+    return _build_grant(context, "R050", context.best_claimant, "it had no active node")
 
 
-def r060_instance_stopping(case: RuleContext) -> Decision | None:
-    """EC2 says that the holder's instance goes away, and another node claims."""
-    state = liveness.shutdown_state(case.holder)
-    if state is None or case.best_claimant is None:
+def r060_instance_stopping(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node if EC2 reports that the active node is shutting down or off."""
+    state = liveness.shutdown_state(context.holder)
+    if state is None or context.best_claimant is None:
         return None
-    return _grant(case, "R060", case.best_claimant, f"EC2 says that {_holder(case)} is {state}")
+    reason = f"EC2 reports that {_holder_name(context)} is {state}"
+    return _build_grant(context, "R060", context.best_claimant, reason)
 
 
-def r061_holder_released(case: RuleContext) -> Decision | None:
-    """The holder does not run it, is unhealthy or lost its Pacemaker, and another claims."""
-    reason = case.holder_release_reason
-    if reason is None or case.best_claimant is None:
-        return None
-    return _grant(case, "R061", case.best_claimant, f"{_holder(case)} {reason}")
+def r061_holder_released(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node if the active node reports that it is not serving.
 
-
-def r070_silent(case: RuleContext) -> Decision | None:
-    """Another node claims, and the holder did not answer in time."""
-    if case.address.holder is None or case.best_claimant is None:
-        return None
-    if not case.is_holder_silent(case.best_claimant):
-        return None
-    silent_s = case.holder_silence_ms(case.best_claimant) / 1000
-    why = f"{_holder(case)} stopped reporting ({silent_s:.1f} s)"
-    taken = liveness.record_takeover(case.state, case.address, case.now_ms)
-    return replace(_grant(case, "R070", case.best_claimant, why), takeovers=taken)
-
-
-def r071_quorate_side(case: RuleContext) -> Decision | None:
-    """Another node claims with a real quorum, and the holder answers without."""
-    if case.best_claimant is None or not case.has_holder_responded:
-        return None
-    if not case.has_sole_quorum(case.best_claimant):
-        return None
-    why = f"only its side is quorate, {_holder(case)} is cut off"
-    return _grant(case, "R071", case.best_claimant, why)
-
-
-def r073_group(case: RuleContext) -> Decision | None:
-    """Another node claims, and was granted another address of the same group more recently."""
-    if case.group_claimant is None:
-        return None
-    why = f"the rest of its group has left {_holder(case)}"
-    return _grant(case, "R073", case.group_claimant, why)
-
-
-def r080_drift(case: RuleContext) -> Decision | None:
-    """The holder claims, and its own metadata service says that the address is not there.
-
-    Another node's claim that no rule before this one grants does not change that, once the holder
-    has answered it.
+    That is the case if the resource is stopped or failed there, a health check fails, or Pacemaker
+    is offline.
     """
-    holder = case.holder
-    if holder is None or holder.report is None or not case.is_claiming(holder):
+    reason = context.holder_release_reason
+    if reason is None or context.best_claimant is None:
         return None
-    if case.claimants and not case.has_holder_responded:
-        return None
-    if liveness.is_moved_externally(holder, case.address.resource):
-        return None
-    ips, is_told = holder.report.public_ips, case.address.private_ip_index is not None
-    if ips is None or not is_told or case.address.ip in ips:
-        return None
-    settled_for_ms = holder.report.sent_at_ms - case.address.changed_at_ms
-    if case.address.phase is not Phase.SETTLED or settled_for_ms <= case.drift_grace_ms:
-        return None
-    return _grant(case, "R080", holder, f"somebody had moved it away from {holder.name}")
+    return _build_grant(context, "R061", context.best_claimant, f"{_holder_name(context)} {reason}")
 
 
-def r072_split_brain(case: RuleContext) -> Decision | None:
-    """Another node claims, and the holder answers."""
-    if case.best_claimant is None or not case.has_holder_responded:
+def r070_silent(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node if the active node did not report in time.
+
+    The grant records the takeover, so that the arbiter can later detect a false positive.
+    """
+    if context.address.holder is None or context.best_claimant is None:
         return None
-    claimant, holder = case.best_claimant, _holder(case)
-    sentence = (
-        f"{holder} keeps {_it(case)}: it answers, so {claimant.name}'s claim is a split-brain and "
-        f"is refused; Pacemaker will stop the resource on {claimant.name}"
-    )
-    return Keep("R072", sentence)
-
-
-def r999_keep(case: RuleContext) -> Decision:
-    """No other rule applies: the address stays where it is."""
-    if case.best_claimant is None:
-        why = "no other node claims it"
-        if case.claimants:
-            why = f"its claimant {case.ineligible_reason(case.claimants[0])}"
-        calm = not case.claimants
-        return Keep("R999", f"{_holder(case)} keeps {_it(case)}: {why}", is_routine=calm)
-    left_s = (
-        case.allowed_silence_ms(case.best_claimant) - case.holder_silence_ms(case.best_claimant)
-    ) / 1000
-    return Keep(
-        "R999",
-        f"{_holder(case)} keeps {_it(case)} for now: {case.best_claimant.name} claims it, "
-        f"and {_holder(case)} has {left_s:.1f} s left to answer",
+    if not context.is_holder_silent(context.best_claimant):
+        return None
+    silent_s = context.holder_silence_ms(context.best_claimant) / 1000
+    reason = f"{_holder_name(context)} stopped reporting ({silent_s:.1f} s)"
+    takeovers = liveness.record_takeover(context.state, context.address, context.now_ms)
+    return replace(
+        _build_grant(context, "R070", context.best_claimant, reason), takeovers=takeovers
     )
 
 
+def r071_quorate_side(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node that has quorum if the active node reports that it has none."""
+    if context.best_claimant is None or not context.has_holder_responded:
+        return None
+    if not context.has_sole_quorum(context.best_claimant):
+        return None
+    reason = f"only its partition has quorum, and {_holder_name(context)} is in another partition"
+    return _build_grant(context, "R071", context.best_claimant, reason)
+
+
+def r073_group(context: RuleContext) -> Decision | None:
+    """Grant the IP to a claiming node that received the latest grant in the same resource group.
+
+    Otherwise the group's IPs would be split between two nodes, and neither node could serve.
+    """
+    if context.group_claimant is None:
+        return None
+    reason = f"the rest of the resource group has moved away from {_holder_name(context)}"
+    return _build_grant(context, "R073", context.group_claimant, reason)
+
+
+def r080_drift(context: RuleContext) -> Decision | None:
+    """Move the IP back to the active node if that node's instance metadata no longer shows it.
+
+    This repairs drift, which is a change made outside the arbiter, such as a manual reassociation.
+    The holder must still claim the IP. If another node also claims it and no earlier rule granted
+    that claim, the repair proceeds once the holder has responded to the challenge.
+    """
+    holder = context.holder
+    if holder is None or holder.report is None or not context.is_claiming(holder):
+        return None
+    if context.claimants and not context.has_holder_responded:
+        return None
+    if liveness.is_moved_externally(holder, context.address.resource):
+        return None
+    # Instance metadata never shows an overlay IP, which has no private IP index.
+    public_ips, is_in_metadata = (
+        holder.report.public_ips,
+        context.address.private_ip_index is not None,
+    )
+    if public_ips is None or not is_in_metadata or context.address.ip in public_ips:
+        return None
+    # Instance metadata lags behind a move, so a report from soon after the move proves nothing.
+    settled_for_ms = holder.report.sent_at_ms - context.address.changed_at_ms
+    if context.address.phase is not Phase.SETTLED or settled_for_ms <= context.drift_grace_ms:
+        return None
+    return _build_grant(context, "R080", holder, f"it had been moved away from {holder.name}")
+
+
+def r072_split_brain(context: RuleContext) -> Decision | None:
+    """Keep the IP on the active node if that node and another node both claim it."""
+    if context.best_claimant is None or not context.has_holder_responded:
+        return None
+    claimant, holder_name = context.best_claimant, _holder_name(context)
+    message = (
+        f"{holder_name} keeps {_describe_address(context)}: it is still reporting, so "
+        f"{claimant.name}'s claim is a split-brain and is refused; "
+        f"Pacemaker will stop the resource on {claimant.name}"
+    )
+    return Keep("R072", message)
+
+
+def r999_keep(context: RuleContext) -> Decision:
+    """Keep the IP on its node, because no other rule applies.
+
+    Either no eligible node claims the IP, or the holder still has time to respond to a claim.
+    """
+    claimant, holder_name = context.best_claimant, _holder_name(context)
+    summary = f"{holder_name} keeps {_describe_address(context)}"
+    if claimant is None:
+        reason = "no other node claims it"
+        if context.claimants:
+            reason = f"the node that claims it {context.ineligible_reason(context.claimants[0])}"
+        return Keep("R999", f"{summary}: {reason}", is_routine=not context.claimants)
+    left_s = (context.allowed_silence_ms(claimant) - context.holder_silence_ms(claimant)) / 1000
+    reason = f"{claimant.name} claims it, and {holder_name} has {left_s:.1f} s left to report"
+    return Keep("R999", f"{summary} for now: {reason}")
+
+
+# The rules that choose a node from the reports alone, in order of evaluation.
 AUTOMATIC_RULES: tuple[Rule, ...] = (
     r050_unclaimed,
     r060_instance_stopping,
@@ -264,6 +317,7 @@ AUTOMATIC_RULES: tuple[Rule, ...] = (
     r072_split_brain,
     r999_keep,
 )
+# All rules, in order of evaluation. Pauses, operators and unfinished moves take precedence.
 RULES: tuple[Rule, ...] = (
     r010_paused,
     r020_failover_request,
@@ -273,43 +327,51 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-def evaluate_rules(rules: tuple[Rule, ...], case: RuleContext) -> Decision:
-    """The decision of the first rule that applies."""
+def evaluate_rules(rules: tuple[Rule, ...], context: RuleContext) -> Decision:
+    """Return the decision of the first rule that applies. The last rule must always apply."""
     for rule in rules:
-        decision = rule(case)
+        decision = rule(context)
         if decision is not None:
             return decision
     raise AssertionError("the last rule always applies")
 
 
-def _grant(case: RuleContext, rule: str, node: Node, why: str) -> Grant:
-    shown = node.report.public_ips if node.report else None
-    # As where a person moved it by hand while nobody could decide.
-    is_there = case.address.holder != node.instance_id and case.address.ip in (shown or ())
-    already = "; it is there already, says its metadata service" if is_there else ""
+def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Grant:
+    """Build the decision that grants the IP to `node` under the next term.
+
+    `rule` is the ID of the deciding rule, and `reason` is the explanation for the operator.
+    """
+    public_ips = node.report.public_ips if node.report else None
+    # The node may already have the IP, for example if an operator moved the IP by hand while the
+    # arbiter was unavailable.
+    is_already_there = context.address.holder != node.instance_id and context.address.ip in (
+        public_ips or ()
+    )
+    if is_already_there:
+        reason += "; its instance metadata already shows the IP"
     facts = HistoryFacts(
         node=node.name,
-        previous_node=_holder(case) if case.address.holder else "",
-        reason=why + already,
+        previous_node=_holder_name(context) if context.address.holder else "",
+        reason=reason,
     )
-    sentence = f"{node.name} gets {_it(case)} under term {case.address.term + 1}: {facts.reason}"
-    return Grant(rule, sentence, case.read_set, node.instance_id, facts=facts)
+    term = context.address.term + 1
+    message = f"{node.name} gets {_describe_address(context)} under term {term}: {reason}"
+    return Grant(rule, message, context.read_set, node.instance_id, facts=facts)
 
 
-def _it(case: RuleContext) -> str:
-    return f"{case.address.ip} ({case.address.resource})"
+def _describe_address(context: RuleContext) -> str:
+    """Return the IP and its resource for a message, such as "203.0.113.10 (eip)"."""
+    return f"{context.address.ip} ({context.address.resource})"
 
 
-def _holder(case: RuleContext) -> str:
-    return case.node_name(case.address.holder)
+def _holder_name(context: RuleContext) -> str:
+    """Return the name of the node that holds the IP, for a message."""
+    return context.node_name(context.address.holder)
 
 
-# What speaks against an operator's order, and when it is over: one sentence for each reason.
+# Failover requests.
 #
-# An order moves nothing by itself. Where it fails, the other rules bring the address back.
-
-UNSEEN_MS = 20_000
-"""An agent reads the state each 5 s, and reports an order as soon as it has read it."""
+# A request moves nothing by itself. If it fails, the other rules move the IP back.
 
 
 @dataclass(frozen=True, slots=True)
@@ -325,94 +387,125 @@ class RequestEnd:
     reason: str
 
 
-def target_refusal_reason(case: RuleContext, target: Node, *, force: bool) -> str | None:
-    """Why this node cannot be an order's target, or cannot be any longer; else None."""
-    others = (node for node in case.state.verified_nodes.values() if node is not target)
-    quorate = (n for n in others if case.is_fresh(n) and n.report and n.report.quorate)
-    if case.is_in_minority(target) and (other := next(quorate, None)):
-        return f"has no quorum, and {other.name} has"
-    if force:
-        return case.unavailable_reason(target, ("online", "standby"))
-    return case.unavailable_reason(target) or case.unsuitable_reason(target)
+def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) -> str | None:
+    """Return why a node cannot be the target of a failover request, or None if it can.
 
-
-def find_claiming_target(case: RuleContext, order: FailoverRequest) -> Node | None:
-    """An order's target, once it claims the address.
-
-    Not by a start that was refused already: that one fails, whatever is granted now.
+    The reason is a phrase that follows the node's name. With `force`, the target only has to be
+    healthy, reporting and not outvoted by a partition with quorum; it may be in standby mode.
     """
-    node = case.state.nodes.get(order.target)
-    if node is None or node.report is None or node is case.holder:
+    others = (node for node in context.state.verified_nodes.values() if node is not target)
+    quorate_nodes = (
+        node for node in others if context.is_fresh(node) and node.report and node.report.quorate
+    )
+    if context.is_in_minority(target) and (other := next(quorate_nodes, None)):
+        return f"does not have quorum, but {other.name} does"
+    if force:
+        return context.unavailable_reason(target, ("online", "standby"))
+    return context.unavailable_reason(target) or context.unsuitable_reason(target)
+
+
+def find_claiming_target(context: RuleContext, request: FailoverRequest) -> Node | None:
+    """Return the target of a failover request if it is ready to be granted the IP, or None.
+
+    The target must have claimed the IP after both the request and the IP's last change, and its
+    network interface must be able to take the IP. A start that was already refused does not count,
+    because that start fails even if the IP is granted now.
+    """
+    node = context.state.nodes.get(request.target)
+    if node is None or node.report is None or node is context.holder:
         return None
-    answer = case.address.replies.get(node.instance_id)
-    if (answer and answer.verdict == REFUSE) or node.interface_problem(
-        case.address.private_ip_index
+    reply = context.address.replies.get(node.instance_id)
+    if (reply and reply.verdict == REFUSE) or node.interface_problem(
+        context.address.private_ip_index
     ):
         return None
-    is_new = node.report.sent_at_ms > max(order.issued_at_ms, case.address.changed_at_ms)
-    return node if is_new and case.is_claiming(node) else None
+    is_new_claim = node.report.sent_at_ms > max(request.issued_at_ms, context.address.changed_at_ms)
+    return node if is_new_claim and context.is_claiming(node) else None
 
 
-def is_group_served_by(case: RuleContext, target: Node) -> bool:
-    """Whether the whole group runs on this node, and EC2 has moved its addresses there."""
+def is_group_served_by(context: RuleContext, target: Node) -> bool:
+    """Return True if the whole resource group runs on `target` and EC2 has moved its IPs there."""
     return all(
-        each.holder is target
-        and each.address.phase is Phase.SETTLED
-        and each.is_claiming(target)
-        and each.resource_state(target) == "started"
-        for each in map(case.for_address, case.group)
+        member.holder is target
+        and member.address.phase is Phase.SETTLED
+        and member.is_claiming(target)
+        and member.resource_state(target) == "started"
+        for member in map(context.for_address, context.group)
     )
 
 
-def find_request_end(case: RuleContext, order: FailoverRequest) -> RequestEnd | None:
+def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestEnd | None:
     """Return how and why a failover request has ended, or None while it is pending."""
-    target = case.state.nodes.get(order.target)
+    target = context.state.nodes.get(request.target)
     if target is None:
-        return RequestEnd(RequestOutcome.FAILED, f"{order.target} is gone")
-    seconds = (case.now_ms - order.issued_at_ms) / 1000
-    # Only its agent knows of the members of the group that have no address.
+        return RequestEnd(RequestOutcome.FAILED, f"{request.target} is no longer registered")
+    seconds = (context.now_ms - request.issued_at_ms) / 1000
+    # Only the target's agent knows the state of group members that have no floating IP.
     progress = target.report.request if target.report else None
     is_done = progress is None or progress.state == "done"
-    # What it said before the grant may be of a copy that has been stopped since.
-    is_new = target.report and target.report.sent_at_ms > case.address.changed_at_ms
-    if is_done and is_new and is_group_served_by(case, target):
+    # A report from before the grant may describe a service that has been stopped since.
+    is_new_report = target.report and target.report.sent_at_ms > context.address.changed_at_ms
+    if is_done and is_new_report and is_group_served_by(context, target):
         return RequestEnd(
             RequestOutcome.COMPLETED, f"served by {target.name} after {seconds:.1f} s"
         )
-    if case.now_ms >= order.until_ms:
+    if context.now_ms >= request.until_ms:
         return RequestEnd(
-            RequestOutcome.TIMED_OUT, f"{target.name} does not serve after {seconds:.0f} s"
+            RequestOutcome.TIMED_OUT, f"{target.name} is still not serving after {seconds:.0f} s"
         )
-    why = _in_vain(case, order, target)
-    return RequestEnd(RequestOutcome.FAILED, f"{target.name} {why}") if why else None
+    reason = _find_failure_reason(context, request, target)
+    return RequestEnd(RequestOutcome.FAILED, f"{target.name} {reason}") if reason else None
 
 
-def build_failback_request(case: RuleContext, order: FailoverRequest) -> FailoverRequest | None:
-    """What follows an order that failed after its grant in a pause, where only orders move."""
-    has_moved = any(address.holder == order.target for address in case.group)
-    if not (has_moved and case.is_paused) or order.previous_holder in ("", order.target):
+def build_failback_request(
+    context: RuleContext, request: FailoverRequest
+) -> FailoverRequest | None:
+    """Build a request that returns the IP to its previous node after an unsuccessful request.
+
+    This is necessary only if the IP has already moved and the cluster is paused, because the
+    automatic rules cannot move the IP back during a pause. Return None in all other cases, and if
+    there is no previous node. The new request has the same timeout as the original.
+    """
+    has_moved = any(address.holder == request.target for address in context.group)
+    if not (has_moved and context.is_paused) or request.previous_holder in ("", request.target):
         return None
-    until_ms = case.now_ms + order.until_ms - order.issued_at_ms
+    until_ms = context.now_ms + request.until_ms - request.issued_at_ms
     return FailoverRequest(
-        f"{order.id[:58]}-back", order.previous_holder, False, case.now_ms, until_ms
+        # The original ID is truncated so that the new ID stays within the length limit.
+        f"{request.id[:58]}-back",
+        request.previous_holder,
+        False,
+        context.now_ms,
+        until_ms,
     )
 
 
-def _in_vain(case: RuleContext, order: FailoverRequest, target: Node) -> str | None:
+def _find_failure_reason(
+    context: RuleContext, request: FailoverRequest, target: Node
+) -> str | None:
+    """Return why a pending failover request cannot succeed, or None if it still can.
+
+    The reason is a phrase that follows the target's name.
+    """
     report = target.report
     progress = report.request if report else None
     granted = [
         address
-        for address in case.group
-        if address.holder == order.target and address.changed_at_ms >= order.issued_at_ms
+        for address in context.group
+        if address.holder == request.target and address.changed_at_ms >= request.issued_at_ms
     ]
     if any(address.is_denied for address in granted):
-        return "is refused by EC2: `doctor` says why"
-    if progress and progress.id == order.id and progress.state == "failed":
+        return "was refused by EC2; `eip-arbiter doctor` shows the cause"
+    if progress and progress.id == request.id and progress.state == "failed":
         return f"did not take over: its agent reports {quote_untrusted(progress.detail)}"
-    # The move may have cut the target's own way to AWS.
-    if any(case.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
+    # The move may have interrupted the target's own connection to AWS, so missing reports are not a
+    # failure yet.
+    if any(context.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
         return None
-    if report and not progress and report.sent_at_ms - order.issued_at_ms >= UNSEEN_MS:
-        return "has not read the order: `eip-agent doctor` there says why"
-    return target_refusal_reason(case, target, force=order.force)
+    if (
+        report
+        and not progress
+        and report.sent_at_ms - request.issued_at_ms >= REQUEST_READ_TIMEOUT_MS
+    ):
+        return "has not read the request; `eip-agent doctor` on that node shows the cause"
+    return target_refusal_reason(context, target, force=request.force)

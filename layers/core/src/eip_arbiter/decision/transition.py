@@ -1,7 +1,11 @@
-"""What an address becomes by a decision, and the invariants that every step must keep.
+"""Apply decisions to the stored state of a floating IP, and check the safety invariants.
 
-Pure like the rules. A step that would break an invariant raises instead: a bug must stop here, not
-at EC2.
+A *grant* makes a node the *holder* of an IP and increments the IP's *term*. The IP is then moving
+until EC2 confirms the move. A *claim* is a node's report that it is starting or running the IP's
+resource.
+
+These functions are pure. A change that would violate an invariant raises an error, so that a bug
+stops here and never reaches EC2.
 """
 
 from __future__ import annotations
@@ -24,43 +28,49 @@ from eip_arbiter.decision.models import (
     Update,
 )
 
-ORDERED = ("R020", MANUAL_RULE)
-REMEMBERED_ORDERS = 5
-"""So many of an address's orders are known after their end. Each takes 17 bytes of the item."""
+OPERATOR_RULES = ("R020", MANUAL_RULE)
+"""The rules by which an operator moves an IP: a failover request (R020) and a manual move."""
+MAX_ENDED_REQUESTS = 5
+"""How many ended failover requests an address remembers. Each adds 17 bytes to the stored item."""
 
 
 class InvariantViolatedError(AssertionError):
-    """A step that must never be committed; the message names the invariant."""
+    """A change is unsafe and must not be committed. The message names the violated invariant."""
 
 
 def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
-    """The address after the change is committed.
+    """Return the address as it will be after the change is committed.
 
     Raises:
-        InvariantViolatedError: when the step would break an invariant.
+        InvariantViolatedError: The term does not increase by exactly one per grant (invariant I1),
+            the holder changes without a grant, or an automatic grant is not based on any report
+            (both invariant I3).
     """
-    after = _next(address, change, policy, now_ms)
-    granted = isinstance(change, Grant)
-    if after.term != address.term + granted:
-        raise InvariantViolatedError(f"I1: term {address.term} -> {after.term} by {change.rule}")
-    if after.holder != address.holder and not granted:
+    updated = _build_next_address(address, change, policy, now_ms)
+    is_grant = isinstance(change, Grant)
+    if updated.term != address.term + is_grant:
+        raise InvariantViolatedError(f"I1: term {address.term} -> {updated.term} by {change.rule}")
+    if updated.holder != address.holder and not is_grant:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
-    if granted and not change.read_set and change.rule != MANUAL_RULE:
+    if is_grant and not change.read_set and change.rule != MANUAL_RULE:
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
-    return after
+    return updated
 
 
-def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
+def _build_next_address(address: Address, change: Change, policy: Policy, now_ms: int) -> Address:
+    """Return the address with the change applied, without checking the invariants."""
     if isinstance(change, Update):
-        stopped = address.target_stopped or change.starts_waiting
+        is_stopped = address.target_stopped or change.starts_waiting
         return replace(
-            with_request(address, change.request), replies=change.replies, target_stopped=stopped
+            with_request(address, change.request), replies=change.replies, target_stopped=is_stopped
         )
     deadline_ms = now_ms + policy.move_timeout_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
-    is_failover = address.holder not in (None, change.holder) and change.rule not in ORDERED
-    earlier = address.consecutive_failovers if now_ms - address.granted_at_ms < HOUR_MS else 0
+    is_failover = address.holder not in (None, change.holder) and change.rule not in OPERATOR_RULES
+    recent_failovers = (
+        address.consecutive_failovers if now_ms - address.granted_at_ms < HOUR_MS else 0
+    )
     return replace(
         address,
         holder=change.holder,
@@ -73,33 +83,40 @@ def _next(address: Address, change: Change, policy: Policy, now_ms: int) -> Addr
         target_stopped=False,
         discovered_at_ms=0,
         is_foreign=False,
-        consecutive_failovers=earlier + 1 if is_failover else 0,
+        consecutive_failovers=recent_failovers + 1 if is_failover else 0,
         takeovers=change.takeovers or address.takeovers,
-        # What EC2 thinks of a node is as true under the next grant.
+        # Refusals by EC2 or for an unusable interface remain true under the new grant.
         replies={
-            i: a for i, a in address.replies.items() if a.reason in (EC2_DENIED, UNUSABLE_INTERFACE)
+            instance_id: reply
+            for instance_id, reply in address.replies.items()
+            if reply.reason in (EC2_DENIED, UNUSABLE_INTERFACE)
         },
     )
 
 
-def with_request(address: Address, order: FailoverRequest | None) -> Address:
-    """The address with this order in place of the one that stands, which is remembered."""
-    before = address.request
-    if before is None or (order and order.id == before.id):
-        return replace(address, request=order)
-    ended = (*address.ended_requests, before.fingerprint)[-REMEMBERED_ORDERS:]
-    return replace(address, request=order, ended_requests=ended)
+def with_request(address: Address, request: FailoverRequest | None) -> Address:
+    """Return the address with its pending failover request replaced, or removed if None.
+
+    The fingerprint of the previous request is remembered, so that a retry of that request has no
+    effect.
+    """
+    previous = address.request
+    if previous is None or (request and request.id == previous.id):
+        return replace(address, request=request)
+    ended = (*address.ended_requests, previous.fingerprint)[-MAX_ENDED_REQUESTS:]
+    return replace(address, request=request, ended_requests=ended)
 
 
 def confirm_move(address: Address, association_id: str, interface_id: str, now_ms: int) -> Address:
-    """The address after EC2 was seen to agree with the grant in force."""
-    denied = address.rule == DRIFT_RULE and association_id == address.association_id
+    """Return the address as it is after EC2 has confirmed the move to the current holder."""
+    # If a drift repair finds the association unchanged, the IP had never left the holder.
+    was_false_drift = address.rule == DRIFT_RULE and association_id == address.association_id
     return replace(
         address,
         phase=Phase.SETTLED,
         association_id=association_id,
         interface_id=interface_id,
         changed_at_ms=now_ms,
-        false_drift_count=address.false_drift_count + 1 if denied else 0,
+        false_drift_count=address.false_drift_count + 1 if was_false_drift else 0,
         throttled=False,
     )
