@@ -65,8 +65,8 @@ BUGS = (
         id="D2",
         name="Quorum decides although the partition has ended",
         file=f"{_ARBITER}/decision/context.py",
-        original="is_partitioned and has_only_quorum and not is_joining",
-        faulty="has_only_quorum and not is_joining",
+        original="is_partitioned and report.quorate",
+        faulty="report.quorate",
         test=f"{_RULE_EXAMPLE}[active-node-has-rejoined-the-quorate-side]",
     ),
     Bug(

@@ -91,7 +91,7 @@ class TestR010Paused:
     def test_nothing_is_granted_and_the_sentence_says_what_would_have_been(self) -> None:
         decision = decided(self.paused(dead(), claiming()))
         assert kept(decision) == "R010"
-        assert "by R070: n2 gets 203.0.113.10" in decision.message
+        assert "R070 would apply: n2 gets 203.0.113.10" in decision.message
 
     def test_an_order_is_carried_out_all_the_same(self) -> None:
         cluster = self.paused(holding(), claiming(), at=address(request=order()))

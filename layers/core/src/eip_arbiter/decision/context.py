@@ -33,11 +33,13 @@ from eip_arbiter.decision.models import (
     Address,
     ClusterState,
     FailoverRequest,
+    LastReport,
     Node,
     Phase,
     Policy,
     ReportVersion,
     get_report_versions,
+    list_targets,
 )
 from eip_arbiter.text import format_age
 
@@ -63,6 +65,11 @@ class RuleContext:
         """Return the node that the IP is granted to, or None if no registered node holds it."""
         holder_id = self.address.holder
         return None if holder_id is None else self.state.nodes.get(holder_id)
+
+    @property
+    def _holder_report(self) -> LastReport | None:
+        """Return the holder's last report, or None if there is no holder or no report."""
+        return self.holder.report if self.holder else None
 
     @cached_property
     def claimants(self) -> tuple[Node, ...]:
@@ -106,11 +113,8 @@ class RuleContext:
     @property
     def group_claimant(self) -> Node | None:
         """Return the best claimant if the IP's resource group is moving to it, or else None."""
-        return (
-            self.best_claimant
-            if self.best_claimant and self.has_latest_group_grant(self.best_claimant)
-            else None
-        )
+        claimant = self.best_claimant
+        return claimant if claimant and self.has_latest_group_grant(claimant) else None
 
     @cached_property
     def group(self) -> tuple[Address, ...]:
@@ -121,12 +125,11 @@ class RuleContext:
         Pacemaker is offline. Such a holder may not know the group, and has released all of its IPs
         anyway.
         """
-        report = self.holder.report if self.holder else None
-        reports = [report]
-        if report and report.pacemaker_state == "offline":
+        reports = [self._holder_report]
+        if self._holder_report and self._holder_report.pacemaker_state == "offline":
             reports += [node.report for node in self.state.verified_nodes.values()]
         addresses = self.state.addresses
-        for states in (candidate.resources for candidate in reports if candidate):
+        for states in (report.resources for report in reports if report):
             resource_state = states.get(self.address.resource)
             if resource_state and resource_state.group:
                 members = (name for name in states if states[name].group == resource_state.group)
@@ -158,15 +161,16 @@ class RuleContext:
             return "has never joined the cluster in Corosync"
         # Any instance could report that it has joined. An available standby node would confirm a
         # real newcomer, and can take over in its place.
-        if self._is_joining(node) and any(
-            map(self._is_available_standby, self.state.verified_nodes.values())
-        ):
+        nodes = self.state.verified_nodes.values()
+        if self._is_joining(node) and any(map(self._is_available_standby, nodes)):
             return "reports that it joined the cluster, but no member has confirmed that"
-        obstacle = node.interface_problem(
-            self.address.private_ip_index
-        ) or liveness.outvoted_reason(self.state, node)
-        in_use = liveness.in_use_reason(self.state, self.address, self.now_ms)
-        return "is tagged nofailover" if node.nofailover else obstacle or in_use
+        if node.nofailover:
+            return "is tagged nofailover"
+        return (
+            node.interface_problem(self.address.private_ip_index)
+            or liveness.outvoted_reason(self.state, node)
+            or liveness.in_use_reason(self.state, self.address, self.now_ms)
+        )
 
     def displaced_elastic_ip(self, node: Node) -> str | None:
         """Return the node's own Elastic IP that EC2 would disassociate to make room, or None."""
@@ -186,12 +190,9 @@ class RuleContext:
         if report is None:
             raise ValueError("cannot rank a claimant that has no report")
         first_claimed_ms = report.received_at_ms - report.resources[self.address.resource].for_ms
-        primary_keys = (
-            not report.quorate,
-            self.displaced_elastic_ip(node) is not None,
-            -len(report.members),
-        )
         has_ip = self.address.holder is None and node.interface_id == self.address.interface_id
+        loses_own_ip = self.displaced_elastic_ip(node) is not None
+        primary_keys = (not report.quorate, loses_own_ip, -len(report.members))
         return (*primary_keys, not has_ip, -node.priority, first_claimed_ms, node.instance_id)
 
     def resource_state(self, node: Node) -> str:
@@ -243,24 +244,16 @@ class RuleContext:
 
         This is never true in Corosync's `two_node` mode, in which both partitions have quorum.
         """
-        claimant_report, holder_report = (
-            claimant.report,
-            self.holder.report if self.holder else None,
-        )
-        if (
-            claimant_report is None
-            or holder_report is None
-            or claimant_report.quorum_mode not in EXCLUSIVE_QUORUM_MODES
-        ):
+        report, holder_report = claimant.report, self._holder_report
+        if not report or not holder_report or report.quorum_mode not in EXCLUSIVE_QUORUM_MODES:
             return False
         # If the claimant sees the holder, the partition has healed, and the holder's report of no
         # quorum may be out of date.
-        is_partitioned = holder_report.node_name not in claimant_report.members
+        is_partitioned = holder_report.node_name not in report.members
         # The quorum of a node that is still joining is not meaningful. A Pacemaker that has just
         # started reports no quorum even if Corosync has quorum.
         is_joining = holder_report.pacemaker_state == "pending" or self._is_joining(claimant)
-        has_only_quorum = claimant_report.quorate and not holder_report.quorate
-        return is_partitioned and has_only_quorum and not is_joining
+        return is_partitioned and report.quorate and not holder_report.quorate and not is_joining
 
     @cached_property
     def challenge_opened_at_ms(self) -> int | None:
@@ -304,10 +297,8 @@ class RuleContext:
         the IP's last change. Other reports do not count, so a holder that omits the resource or
         cannot read its Pacemaker state is treated like a holder that sends no reports.
         """
-        holder = self.holder
-        reported_at_ms = (
-            liveness.resource_reported_at_ms(holder, self.address.resource) if holder else 0
-        )
+        holder, resource = self.holder, self.address.resource
+        reported_at_ms = liveness.resource_reported_at_ms(holder, resource) if holder else 0
         return max(reported_at_ms, self.challenge_opened_at_ms or 0, self.address.changed_at_ms)
 
     def holder_silence_ms(self, claimant: Node) -> int:
@@ -342,8 +333,7 @@ class RuleContext:
         A recent false positive can extend either limit.
         """
         timeout_ms = self.policy.challenge_timeout_ms
-        report = self.holder.report if self.holder else None
-        interval_ms = report.next_report_within_ms if report else 0
+        interval_ms = self._holder_report.next_report_within_ms if self._holder_report else 0
         grace_ms = liveness.false_positive_grace_ms(self.state, interval_ms, self.now_ms)
         if self._is_partition_visible_to_both(claimant) and self.challenge_opened_at_ms is not None:
             return max(grace_ms, timeout_ms * (2 if self.is_in_minority(claimant) else 1))
@@ -353,11 +343,7 @@ class RuleContext:
     def is_in_minority(node: Node) -> bool:
         """Return True if the node lacks quorum and only one partition can have quorum."""
         report = node.report
-        return (
-            report is not None
-            and report.quorum_mode in EXCLUSIVE_QUORUM_MODES
-            and not report.quorate
-        )
+        return bool(report and report.quorum_mode in EXCLUSIVE_QUORUM_MODES and not report.quorate)
 
     def _is_joining(self, node: Node) -> bool:
         """Return True if the node reports having joined the cluster, but no member confirms it."""
@@ -374,17 +360,12 @@ class RuleContext:
         That is the case if the claimant has lost contact with the holder, and the holder's last
         report listed the claimant as a member. A joining claimant is not trusted on this.
         """
-        claimant_report, holder_report = (
-            claimant.report,
-            self.holder.report if self.holder else None,
-        )
-        if claimant_report is None or holder_report is None or self._is_joining(claimant):
+        report, holder_report = claimant.report, self._holder_report
+        if report is None or holder_report is None or self._is_joining(claimant):
             return False
-        has_lost_holder = (
-            holder_report.node_name not in claimant_report.members
-            or holder_report.node_name in claimant_report.suspects
-        )
-        return has_lost_holder and claimant_report.node_name in holder_report.members
+        holder_name = holder_report.node_name
+        has_lost_holder = holder_name not in report.members or holder_name in report.suspects
+        return has_lost_holder and report.node_name in holder_report.members
 
     @cached_property
     def has_holder_responded(self) -> bool:
@@ -401,9 +382,8 @@ class RuleContext:
         A holder with wrong metadata therefore causes fewer and fewer EC2 calls. Real drift resets
         the wait.
         """
-        return self.policy.drift_grace_ms << min(
-            self.address.false_drift_count, MAX_DRIFT_DOUBLINGS
-        )
+        doublings = min(self.address.false_drift_count, MAX_DRIFT_DOUBLINGS)
+        return self.policy.drift_grace_ms << doublings
 
     @property
     def is_paused(self) -> bool:
@@ -427,11 +407,9 @@ class RuleContext:
         That is the node where EC2 last had it, and any node whose instance metadata shows it. While
         another resource agent also moves the address, it can be on any node.
         """
-        # With no nodes to exclude, this returns every interface that EC2 last had the IP on.
-        address, interfaces = self.address, self.address.targets_excluding(())
-        is_anywhere = self.holder is not None and liveness.is_moved_externally(
-            self.holder, address.resource
-        )
+        address, holder = self.address, self.holder
+        interfaces = list_targets(address.interface_id or "")
+        is_anywhere = holder is not None and liveness.is_moved_externally(holder, address.resource)
         return tuple(
             node
             for node in self.state.verified_nodes.values()
@@ -496,9 +474,9 @@ class RuleContext:
         That is the holder, unless the move to the holder is waiting and the holder's instance
         metadata does not show the IP. In that case, it is the node that blocks the move.
         """
-        report = self.holder.report if self.holder else None
-        has_arrived = report is not None and self.address.ip in (report.public_ips or ())
-        return self.holder if has_arrived else self.move_blocked_by or self.holder
+        if self._holder_report and self.address.ip in (self._holder_report.public_ips or ()):
+            return self.holder
+        return self.move_blocked_by or self.holder
 
     @property
     def read_set(self) -> tuple[ReportVersion, ...]:

@@ -147,9 +147,8 @@ def resource_reported_at_ms(node: Node, resource: str) -> int:
     if has_claimed(node, resource) or release_reason(node, resource):
         # A report that EventBridge delayed for too long counts from when it was sent, because it is
         # not a response to anything that happened in the meantime.
-        return (
-            report.received_at_ms if report.delay_ms <= MAX_REPORT_DELAY_MS else report.sent_at_ms
-        )
+        is_too_late = report.delay_ms > MAX_REPORT_DELAY_MS
+        return report.sent_at_ms if is_too_late else report.received_at_ms
     state = report.resources.get(resource)
     if state is None:
         # An agent reads its list of resources at startup, so this agent has never reported the
@@ -174,12 +173,9 @@ def reconnect_deadline_ms(
     since. The result is 0 if the holder was already silent more than `move_timeout_ms` before the
     move ended, or if the claimant's start would time out during the wait.
     """
-    resource, holder = address.resource, state.nodes.get(address.holder or "")
-    if (
-        holder is None
-        or not has_claimed(holder, resource)
-        or _is_start_near_timeout(claimant, resource)
-    ):
+    resource = address.resource
+    holder = state.nodes.get(address.holder or "")
+    if not holder or not has_claimed(holder, resource) or _is_start_expiring(claimant, resource):
         return 0
     move_times = (
         moved.changed_at_ms
@@ -192,7 +188,7 @@ def reconnect_deadline_ms(
     return max((at_ms + ASSOCIATION_DELAY_MS for at_ms in move_times), default=0)
 
 
-def _is_start_near_timeout(node: Node, resource: str) -> bool:
+def _is_start_expiring(node: Node, resource: str) -> bool:
     """Return True if the node's start of the resource cannot wait much longer for the IP."""
     state = node.report.resources.get(resource) if node.report else None
     return state is not None and state.state == "starting" and state.for_ms >= MAX_START_WAIT_MS
@@ -220,9 +216,8 @@ def in_use_reason(state: ClusterState, address: Address, now_ms: int) -> str | N
     The IP stays if it is in use outside the cluster. It also stays for a short time after its
     discovery if it is on a node that has not reported yet, because that node may be serving.
     """
-    is_waiting = (
-        address.discovered_at_ms and now_ms < address.discovered_at_ms + FIRST_REPORT_WAIT_MS
-    )
+    discovered_at_ms = address.discovered_at_ms
+    is_waiting = discovered_at_ms and now_ms < discovered_at_ms + FIRST_REPORT_WAIT_MS
     reporting_nodes = (node for node in state.nodes.values() if node.report)
     if (is_waiting or address.is_foreign) and address.targets_excluding(reporting_nodes):
         problem = "is outside this cluster" if address.is_foreign else "has yet to report"
@@ -246,14 +241,11 @@ def find_suspecting_peer(state: ClusterState, node: Node, now_ms: int) -> Node |
     """Return a peer that lost contact with the node after the node's last report, or None."""
     reported_at_ms = node.report.received_at_ms if node.report else 0
     for peer in state.verified_nodes.values():
-        peer_report = peer.report
-        if peer is node or peer_report is None or not is_fresh(peer, now_ms):
+        report = peer.report
+        if peer is node or report is None or not is_fresh(peer, now_ms):
             continue
-        suspected_for_ms = peer_report.suspects.get(node.name)
-        if (
-            suspected_for_ms is not None
-            and reported_at_ms < peer_report.received_at_ms - suspected_for_ms
-        ):
+        lost_for_ms = report.suspects.get(node.name)
+        if lost_for_ms is not None and reported_at_ms < report.received_at_ms - lost_for_ms:
             return peer
     return None
 
@@ -289,11 +281,8 @@ def false_positive_grace_ms(state: ClusterState, report_interval_ms: int, now_ms
     """
     count, at_ms = _latest_false_positive(state, now_ms)
     is_recent = count and now_ms - at_ms < HOUR_MS * 2 ** (count - 1)
-    return (
-        report_interval_ms + min(count * REPORT_SLACK_MS, MAX_FALSE_POSITIVE_SLACK_MS)
-        if is_recent
-        else 0
-    )
+    slack_ms = min(count * REPORT_SLACK_MS, MAX_FALSE_POSITIVE_SLACK_MS)
+    return report_interval_ms + slack_ms if is_recent else 0
 
 
 def record_takeover(state: ClusterState, address: Address, now_ms: int) -> dict[str, Takeover]:
@@ -302,10 +291,8 @@ def record_takeover(state: ClusterState, address: Address, now_ms: int) -> dict[
     Earlier takeovers are kept only if they were false positives. This takeover is added only if the
     holder's last report was a claim, because otherwise the failover cannot be a false positive.
     """
-    holder, takeovers = (
-        state.nodes.get(address.holder or ""),
-        _find_false_positives(state, address, now_ms),
-    )
+    holder = state.nodes.get(address.holder or "")
+    takeovers = _find_false_positives(state, address, now_ms)
     if holder and holder.report and has_claimed(holder, address.resource):
         count, _ = _latest_false_positive(state, now_ms)
         takeovers[holder.instance_id[SHORT_ID]] = Takeover(holder.report.incarnation, now_ms, count)
@@ -318,15 +305,12 @@ def _latest_false_positive(state: ClusterState, now_ms: int) -> tuple[int, int]:
     All nodes and IPs share one count, because a lying claimant could otherwise avoid the grace
     period by targeting a different holder each time.
     """
-    false_positives = (
-        t
-        for a in state.addresses.values()
-        for t in _find_false_positives(state, a, now_ms).values()
+    counts_and_times = (
+        (takeover.earlier_false_positives + 1, takeover.at_ms)
+        for address in state.addresses.values()
+        for takeover in _find_false_positives(state, address, now_ms).values()
     )
-    return max(
-        ((takeover.earlier_false_positives + 1, takeover.at_ms) for takeover in false_positives),
-        default=(0, 0),
-    )
+    return max(counts_and_times, default=(0, 0))
 
 
 def _find_false_positives(

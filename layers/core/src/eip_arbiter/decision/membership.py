@@ -35,9 +35,8 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
         return _build_first_membership(state, report)
     peers = living.intersection(report.peers) - {sender_id}
     holders = living.intersection(a.holder for a in state.addresses.values())
-    is_connected = not {sender_id, *report.peers}.isdisjoint(
-        (*membership.members, *membership.joining)
-    )
+    known_ids = {*membership.members, *membership.joining}
+    is_connected = not known_ids.isdisjoint({sender_id, *report.peers})
     if sender_id in membership.members or (sender_id in holders and is_connected):
         return _admit(membership, {sender_id, *peers})
     if is_connected:
@@ -49,14 +48,10 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
     # A node that has just joined sees the other nodes before it learns their instance IDs. Do not
     # list it as unverified until it has identified all of them or is waiting for an IP.
     is_conclusive = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
-    if (
-        is_conclusive
-        and report.corosync_cluster
-        and sender_id not in (*holders, *membership.unverified)
-    ):
-        membership = replace(
-            membership, unverified={**membership.unverified, sender_id: report.corosync_cluster}
-        )
+    is_unlisted = sender_id not in holders and sender_id not in membership.unverified
+    if is_conclusive and is_unlisted and report.corosync_cluster:
+        unverified = {**membership.unverified, sender_id: report.corosync_cluster}
+        membership = replace(membership, unverified=unverified)
     return membership
 
 
@@ -65,23 +60,15 @@ def remove_terminated(state: ClusterState, also_terminated: Collection[str] = ()
 
     `also_terminated` lists instances to remove although no EC2 event reported their termination.
     """
-    membership, terminated = state.membership, _find_terminated(state).union(also_terminated)
-    members = tuple(
-        instance_id for instance_id in membership.members if instance_id not in terminated
-    )
+    membership = state.membership
+    terminated = _find_terminated(state).union(also_terminated)
+    members = tuple(member for member in membership.members if member not in terminated)
     if not members:
         return Membership()
     living = state.nodes.keys() - terminated
     joining = tuple(instance_id for instance_id in membership.joining if instance_id in living)
-    return Membership(
-        members,
-        joining,
-        {
-            instance_id: cluster_name
-            for instance_id, cluster_name in membership.unverified.items()
-            if instance_id in living
-        },
-    )
+    unverified = {id_: name for id_, name in membership.unverified.items() if id_ in living}
+    return Membership(members, joining, unverified)
 
 
 def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
@@ -120,11 +107,8 @@ def _admit(
     """
     all_members = {*membership.members, *members}
     all_joining = {*membership.joining, *joining} - all_members
-    unverified = {
-        instance_id: cluster_name
-        for instance_id, cluster_name in membership.unverified.items()
-        if instance_id not in all_members | all_joining
-    }
+    admitted = all_members | all_joining
+    unverified = {id_: name for id_, name in membership.unverified.items() if id_ not in admitted}
     return Membership(tuple(sorted(all_members)), tuple(sorted(all_joining)), unverified)
 
 
@@ -139,9 +123,6 @@ def _is_serving(state: ClusterState, instance_id: str) -> bool:
 
 def _find_terminated(state: ClusterState) -> set[str]:
     """Return the IDs of the nodes that EC2 has reported as terminating or terminated."""
-    nodes = state.nodes.items()
-    return {
-        instance_id
-        for instance_id, node in nodes
-        if liveness.shutdown_state(node) in ("shutting-down", "terminated")
-    }
+    final_states = ("shutting-down", "terminated")
+    nodes = state.nodes.values()
+    return {node.instance_id for node in nodes if liveness.shutdown_state(node) in final_states}

@@ -550,12 +550,8 @@ class Address:
     @property
     def split_brain_claimant(self) -> str | None:
         """Return the ID of the first instance that contests the IP in a split-brain, or None."""
-        rivals = [
-            (reply.at_ms, instance_id)
-            for instance_id, reply in self.replies.items()
-            if reply.is_split_brain
-        ]
-        return min(rivals)[1] if rivals else None
+        claims = [(reply.at_ms, id_) for id_, reply in self.replies.items() if reply.is_split_brain]
+        return min(claims)[1] if claims else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -661,11 +657,8 @@ class ClusterState:
         membership = self.membership
         if not membership.members:
             return self.nodes
-        trusted_ids = {
-            *membership.members,
-            *membership.joining,
-            *(a.holder for a in self.addresses.values()),
-        }
+        holders = (address.holder for address in self.addresses.values())
+        trusted_ids = {*membership.members, *membership.joining, *holders}
         return {instance: node for instance, node in self.nodes.items() if instance in trusted_ids}
 
     def find_nodes(self, name: str) -> tuple[Node, ...]:
@@ -839,9 +832,7 @@ def build_tombstones(state: ClusterState, instance_ids: Collection[str]) -> dict
     """
     last_reports = {i: state.nodes[i].report for i in instance_ids if i in state.nodes}
     reporting_ids = {node.instance_id for node in state.nodes.values() if node.report}
-    tombstones = {
-        i: tombstone for i, tombstone in state.tombstones.items() if i not in reporting_ids
-    }
+    tombstones = {id_: entry for id_, entry in state.tombstones.items() if id_ not in reporting_ids}
     tombstones |= {
         instance_id: Tombstone(report.incarnation, report.seq, report.received_at_ms)
         for instance_id, report in last_reports.items()

@@ -8,6 +8,8 @@ The *holder*, which is the node that has the floating IPs, has priority. The oth
 vote only if the rules would grant it the IPs. Unlike an IP, a vote cannot be taken away from a
 node, so it stays assigned until that node has certainly stopped casting it.
 
+The *voter* is the node that has the vote and casts it in Corosync.
+
 A vote is LENT (valid while the node's reports reach the arbiter), KEPT (valid even if they do not),
 RECALLED (the node must return it) or REFUSED (another node has it).
 """
@@ -96,90 +98,65 @@ def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecisio
     The node that has the vote keeps it while that node is isolated and may still cast it. Otherwise
     the vote goes to the first requester that qualifies. All other requesters are refused.
     """
-    nodes = state.verified_nodes.values()
-    state_without_votes = replace(state, votes={})
-    last_full_ring = max(
-        (node.ballot.last_full_ring for node in nodes if liveness.is_fresh(node, now_ms)), default=0
-    )
-    # A request from before the nodes were last together is out of date. Ring numbers restart on a
-    # new disk, so this test does not apply to a node that has never seen its peer.
-    fresh_requesters = [
-        node for node in nodes if node.ballot.needs_vote and liveness.is_fresh(node, now_ms)
-    ]
-    requesters = [
-        node
-        for node in fresh_requesters
-        if node.ballot.ring > last_full_ring or not node.ballot.last_full_ring
-    ]
-    # A node that has stopped reporting may still be isolated and casting the vote.
-    isolated = [
-        node
-        for node in nodes
-        if node in requesters or (node.ballot.needs_vote and node.ballot.ring > last_full_ring)
-    ]
+    requesters, isolated = _find_requesters(state, now_ms)
     if not state.addresses or not (requesters or state.votes):
         return None
-    policy = replace(
-        policy, challenge_timeout_ms=policy.challenge_timeout_ms - TIMEOUT_REDUCTION_MS
-    )
-    contexts = (
-        RuleContext(state_without_votes, address, policy, now_ms)
-        for _, address in sorted(state_without_votes.addresses.items())
-    )
-    # One IP decides for the cluster, preferably an IP that its holder has not released.
-    context = min(
-        contexts,
-        key=lambda candidate: (not candidate.holder, bool(candidate.holder_release_reason)),
-    )
-    vote_holder = state.nodes.get(state.vote_holder)
-    vote = state.votes.get(state.vote_holder)
+    context = _build_context(state, policy, now_ms)
+    voter, vote = state.nodes.get(state.vote_holder), state.votes.get(state.vote_holder)
     read_set = get_report_versions(state, {state.vote_holder, context.address.holder or ""})
-    if (
-        vote_holder in isolated
-        and vote
-        and vote.is_for_ballot(vote_holder.ballot)
-        and _may_still_cast_vote(context, vote_holder)
-    ):
-        vote_state = (
-            RECALLED
-            if _should_recall_vote(context, vote_holder, vote, requesters)
-            else _choose_vote_state(context, vote_holder)
-        )
-        message = (
-            f"{vote_holder.name} {_VOTE_MESSAGES[vote_state]}" if vote_state != vote.state else None
-        )
-        vote = vote._replace(state=vote_state)
+    is_current = voter in isolated and vote and vote.is_for_ballot(voter.ballot)
+    if voter and vote and is_current and _may_still_cast_vote(context, voter):
+        should_recall = _should_recall_vote(context, voter, vote, requesters)
+        new_state = RECALLED if should_recall else _choose_vote_state(context, voter)
+        message = f"{voter.name} {_VOTE_MESSAGES[new_state]}" if new_state != vote.state else None
+        vote = vote._replace(state=new_state)
     else:
-        active_interface_id = (
-            context.holder.interface_id if context.holder else context.address.interface_id
-        )
         # Prefer a node that has not returned the vote yet, and then the node that has the IP.
-        requesters.sort(
-            key=lambda node: (node.ballot.votes_returned, node.interface_id != active_interface_id)
-        )
-        vote_holder, reason = next(
-            (
-                (node, reason)
-                for node in requesters
-                if (reason := _reason_to_give_vote(context, node))
-            ),
-            (None, ""),
-        )
-        if vote_holder is None:
+        active = context.holder.interface_id if context.holder else context.address.interface_id
+        requesters.sort(key=lambda node: (node.ballot.votes_returned, node.interface_id != active))
+        voter = next((node for node in requesters if _reason_to_give_vote(context, node)), None)
+        if voter is None:
             return VoteDecision({}, None, read_set) if state.votes else None
-        vote = Vote(
-            _choose_vote_state(context, vote_holder),
-            vote_holder.ballot.ring,
-            vote_holder.ballot.votes_returned,
-            now_ms,
-        )
-        message = f"{vote_holder.name} gets the quorum device's vote: {reason}"
-    refused = {
-        node.instance_id: Vote(REFUSED, node.ballot.ring, node.ballot.votes_returned)
-        for node in requesters
+        new_state = _choose_vote_state(context, voter)
+        vote = Vote(new_state, voter.ballot.ring, voter.ballot.votes_returned, now_ms)
+        reason = _reason_to_give_vote(context, voter)
+        message = f"{voter.name} gets the quorum device's vote: {reason}"
+    votes = {
+        n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.votes_returned) for n in requesters
     }
-    votes = {**refused, vote_holder.instance_id: vote}
+    votes[voter.instance_id] = vote
     return VoteDecision(votes, message, read_set) if votes != state.votes else None
+
+
+def _find_requesters(state: ClusterState, now_ms: int) -> tuple[list[Node], list[Node]]:
+    """Return the nodes that are requesting the vote now, and the nodes that are isolated.
+
+    The isolated nodes are the requesters plus any node that stopped reporting while it needed the
+    vote, because such a node may still be casting the vote.
+    """
+    nodes = state.verified_nodes.values()
+    reporting = [node for node in nodes if liveness.is_fresh(node, now_ms)]
+    last_full_ring = max((node.ballot.last_full_ring for node in reporting), default=0)
+    # A request from before the nodes were last together is out of date. Ring numbers restart on a
+    # new disk, so this test does not apply to a node that has never seen its peer.
+    current = [n for n in nodes if n.ballot.needs_vote and n.ballot.ring > last_full_ring]
+    never_joined = [n for n in nodes if n.ballot.needs_vote and not n.ballot.last_full_ring]
+    requesters = [node for node in reporting if node in current or node in never_joined]
+    return requesters, requesters + current
+
+
+def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleContext:
+    """Return the rule context of the floating IP that decides the vote for the whole cluster.
+
+    An IP that has a holder is preferred, especially if the holder has not released it. The context
+    omits the current votes, so that the rules do not exclude a node for lacking the vote.
+    """
+    timeout_ms = policy.challenge_timeout_ms - TIMEOUT_REDUCTION_MS
+    policy = replace(policy, challenge_timeout_ms=timeout_ms)
+    state = replace(state, votes={})
+    addresses = (state.addresses[resource] for resource in sorted(state.addresses))
+    contexts = (RuleContext(state, address, policy, now_ms) for address in addresses)
+    return min(contexts, key=lambda ctx: (not ctx.holder, bool(ctx.holder_release_reason)))
 
 
 def _is_down(node: Node) -> bool:
@@ -188,19 +165,17 @@ def _is_down(node: Node) -> bool:
     return is_offline or liveness.shutdown_state(node) is not None
 
 
-def _may_still_cast_vote(context: RuleContext, vote_holder: Node) -> bool:
+def _may_still_cast_vote(context: RuleContext, voter: Node) -> bool:
     """Return True if the node that has the vote may still be casting it.
 
     A lent vote expires some time after the node's last report. A vote that the node has declared it
     will keep does not expire, unless an operator forces a failover to another node.
     """
     requests = (address.request for address in context.state.addresses.values())
-    is_forced = any(
-        request and request.force and request.target != vote_holder.instance_id
-        for request in requests
-    )
-    is_kept = vote_holder.ballot.keeps_vote and not is_forced
-    return not _is_down(vote_holder) and (is_kept or _has_reported_recently(context, vote_holder))
+    forced_targets = {request.target for request in requests if request and request.force}
+    is_forced = bool(forced_targets - {voter.instance_id})
+    is_kept = voter.ballot.keeps_vote and not is_forced
+    return not _is_down(voter) and (is_kept or _has_reported_recently(context, voter))
 
 
 def _has_reported_recently(context: RuleContext, node: Node) -> bool:
@@ -211,10 +186,8 @@ def _has_reported_recently(context: RuleContext, node: Node) -> bool:
 def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
     """Return why the node should get the unassigned vote, or None if it should not."""
     holder = context.holder
-    is_failover_due = (
-        context.holder_release_reason and context.best_claimant and not context.is_paused
-    )
-    if _is_down(node) or (node is holder and is_failover_due):
+    has_successor = context.holder_release_reason and context.best_claimant
+    if _is_down(node) or (node is holder and has_successor and not context.is_paused):
         return None
     if node is holder:
         return f"it has {context.address.ip}"
@@ -226,58 +199,46 @@ def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
     may_request_soon = holder and holder.ballot.ring and not holder.ballot.needs_vote
     if node.ballot.reconnected or (may_request_soon and not context.is_holder_silent(node)):
         return None
-    vote_context = _VoteContext(
-        context.state, context.address, context.policy, context.now_ms, node
-    )
-    grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, vote_context)
+    as_claimant = _VoteContext(context.state, context.address, context.policy, context.now_ms, node)
+    grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, as_claimant)
     if isinstance(grant, Grant) and grant.holder == node.instance_id:
         return f"{grant.facts.reason} (rule {grant.rule})"
     return "an operator requested it" if context.request_for(node) else None
 
 
-def _choose_vote_state(context: RuleContext, vote_holder: Node) -> str:
+def _choose_vote_state(context: RuleContext, voter: Node) -> str:
     """Return LENT if another node might need the vote, or KEPT if none can.
 
     A node cannot need the vote while it is down or has been silent for a long time.
     """
-    others = (
-        node
-        for node in context.state.verified_nodes.values()
-        if node is not vote_holder and not _is_down(node)
-    )
+    nodes = context.state.verified_nodes.values()
+    others = (node for node in nodes if node is not voter and not _is_down(node))
     return LENT if any(_has_reported_recently(context, node) for node in others) else KEPT
 
 
 def _should_recall_vote(
-    context: RuleContext, vote_holder: Node, vote: Vote, requesters: list[Node]
+    context: RuleContext, voter: Node, vote: Vote, requesters: list[Node]
 ) -> bool:
     """Return True if the node with the vote cannot serve and another requester should try.
 
     The node with the vote first gets time to start the service. The other requester must be able to
     take over, and must not have returned the vote before.
     """
-    state = (
-        vote_holder.report.resources.get(context.address.resource) if vote_holder.report else None
-    )
+    is_in_grace_period = context.now_ms - vote.at_ms < RECALL_GRACE_MS
+    if voter not in requesters or context.is_claiming(voter) or is_in_grace_period:
+        return False
+    state = voter.report.resources.get(context.address.resource) if voter.report else None
     # If the holder may not run the resource although the resource has not failed, the restriction
     # may be intentional and may apply to the other node too.
     cannot_run = (
         state is not None
         and state.could_run is False
-        and (vote_holder is not context.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
+        and (voter is not context.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
     )
-    if (
-        vote_holder not in requesters
-        or context.is_claiming(vote_holder)
-        or context.now_ms - vote.at_ms < RECALL_GRACE_MS
-    ):
-        return False
-    others = (
-        node
+    return bool(cannot_run or context.cannot_take_over_reason(voter)) and any(
+        node is not voter
+        and not node.ballot.votes_returned
+        and not context.cannot_take_over_reason(node)
+        and _reason_to_give_vote(context, node)
         for node in requesters
-        if node is not vote_holder
-        and not (node.ballot.votes_returned or context.cannot_take_over_reason(node))
-    )
-    return bool(cannot_run or context.cannot_take_over_reason(vote_holder)) and any(
-        _reason_to_give_vote(context, node) for node in others
     )

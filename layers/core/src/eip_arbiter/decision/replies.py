@@ -65,41 +65,30 @@ def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
     address = context.address
     replies = {}
     for instance_id, node in context.state.nodes.items():
-        report, previous_reply = node.report, address.replies.get(instance_id, Reply(""))
+        report = node.report
         state = report.resources.get(address.resource) if report else None
         if report is None or state is None or not context.is_fresh(node):
             continue
+        previous_reply = address.replies.get(instance_id, Reply(""))
         builder = _ReplyBuilder(context, node, report, state, previous_reply)
         if reason := builder.choose_reason(is_split_brain=keep.rule == "R072"):
             replies[instance_id] = builder.build_reply(reason)
     if replies == address.replies:
         return keep
     message = keep.message
-    split_brain_claimant = replace(address, replies=replies).split_brain_claimant
-    has_split_brain_ended = (
-        address.split_brain_claimant and not split_brain_claimant and keep.rule == "R999"
-    )
-    if has_split_brain_ended:
-        holder_name = context.node_name(address.holder)
+    was_split_brain = bool(address.split_brain_claimant)
+    is_split_brain = bool(replace(address, replies=replies).split_brain_claimant)
+    has_begun = is_split_brain and not was_split_brain
+    has_ended = was_split_brain and not is_split_brain and keep.rule == "R999"
+    holder_name = context.node_name(address.holder)
+    if has_ended:
         message = f"the split-brain is over; {holder_name} keeps {address.ip} ({address.resource})"
-    is_noteworthy = has_split_brain_ended or (
-        split_brain_claimant and not address.split_brain_claimant
-    )
     facts = HistoryFacts(
-        node=context.node_name(address.holder) if address.holder else "",
-        claimant=context.best_claimant.name
-        if split_brain_claimant and context.best_claimant
-        else "",
+        node=holder_name if address.holder else "",
+        claimant=context.best_claimant.name if is_split_brain and context.best_claimant else "",
     )
-    return Update(
-        keep.rule,
-        message,
-        context.read_set,
-        replies,
-        address.request,
-        is_quiet=not is_noteworthy,
-        facts=facts,
-    )
+    is_quiet = not (has_begun or has_ended)
+    return Update(keep.rule, message, context.read_set, replies, address.request, is_quiet, facts)
 
 
 @dataclass(frozen=True)
@@ -194,9 +183,8 @@ class _ReplyBuilder:
             return reasons.NOFAILOVER
         if context.is_paused and not context.has_latest_group_grant(self.node):
             return reasons.PAUSED
-        if context.address.is_foreign and (
-            self._is_banned or self.state.for_ms >= EC2_REFRESH_WAIT_MS
-        ):
+        has_waited = self.state.for_ms >= EC2_REFRESH_WAIT_MS
+        if context.address.is_foreign and (self._is_banned or has_waited):
             return reasons.IN_USE_ELSEWHERE
         if not self._is_banned:
             return self._interface_reason()
@@ -214,20 +202,16 @@ class _ReplyBuilder:
         The node is refused only after the arbiter has had time to refresh its EC2 data.
         """
         is_waiting = self.state.claim is not None and not self._is_banned
-        interface_problem = self.node.interface_problem(self.context.address.private_ip_index)
-        return (
-            reasons.UNUSABLE_INTERFACE
-            if is_waiting and interface_problem and self.state.for_ms >= EC2_REFRESH_WAIT_MS
-            else None
-        )
+        problem = self.node.interface_problem(self.context.address.private_ip_index)
+        has_waited = self.state.for_ms >= EC2_REFRESH_WAIT_MS
+        return reasons.UNUSABLE_INTERFACE if problem and is_waiting and has_waited else None
 
     def _is_retry_due(self) -> bool:
         """Return True if a node that could not get the IP from EC2 may try another start."""
         context = self.context
         waited_ms = context.now_ms - self.previous_reply.at_ms
-        if not self._is_holder_serving() or not (
-            context.holder and context.is_claiming(context.holder)
-        ):
+        is_holder_claiming = context.holder and context.is_claiming(context.holder)
+        if not self._is_holder_serving() or not is_holder_claiming:
             return waited_ms >= RETRY_DELAY_MS
         # Do not retry if EC2 denied the move to the holder as well. If EC2 refuses every node, the
         # service would otherwise move from node to node forever.
@@ -249,21 +233,16 @@ class _ReplyBuilder:
             # gets time to notice that it has lost quorum.
             is_quorate = self.report.quorum_mode in EXCLUSIVE_QUORUM_MODES and self.report.quorate
             quorum_delay_ms = QUORUM_LOSS_DELAY_MS if is_quorate else 0
-            respond_after_ms = self.report.received_at_ms - self.state.for_ms + quorum_delay_ms
-            has_responded = (
-                self.state.claim is None or holder.report.received_at_ms > respond_after_ms
-            )
+            cutoff_ms = self.report.received_at_ms - self.state.for_ms + quorum_delay_ms
+            has_responded = self.state.claim is None or holder.report.received_at_ms > cutoff_ms
             was_refused = previous_reply.reason == reasons.SPLIT_BRAIN and self._is_same_claim
             if was_refused or (is_split_brain and has_responded):
                 return reasons.SPLIT_BRAIN
-            return (
-                reasons.CHALLENGE_OPEN if is_split_brain or previous_reply.is_split_brain else None
-            )
-        is_partitioned = (
-            holder.name in self.report.suspects or holder.name not in self.report.members
-        )
+            is_contested = is_split_brain or previous_reply.is_split_brain
+            return reasons.CHALLENGE_OPEN if is_contested else None
+        sees_holder = holder.name in self.report.members and holder.name not in self.report.suspects
         would_win = context.has_sole_quorum(self.node) or context.has_latest_group_grant(self.node)
-        if not is_partitioned or would_win or not self._is_holder_serving():
+        if sees_holder or would_win or not self._is_holder_serving():
             return None
         if previous_reply.is_split_brain and (self._is_banned or context.challenge_opened_at_ms):
             return reasons.SPLIT_BRAIN

@@ -104,11 +104,8 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
     read_set = get_report_versions(context.state, [request.target])
     if ended := find_request_end(context, request):
         outcome, reason = ended.outcome, ended.reason
-        failback = (
-            None
-            if outcome is RequestOutcome.COMPLETED
-            else build_failback_request(context, request)
-        )
+        is_completed = outcome is RequestOutcome.COMPLETED
+        failback = None if is_completed else build_failback_request(context, request)
         if failback:
             reason += (
                 f"; failover request {failback.id} was created to move "
@@ -128,9 +125,8 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
     # Wait for a move in progress, because two concurrent EC2 calls could complete in either order.
     if target is None or context.is_moving_before_deadline:
         return None
-    grant = _build_grant(
-        context, "R020", target, f"an operator requested it (request {request.id})"
-    )
+    reason = f"an operator requested it (request {request.id})"
+    grant = _build_grant(context, "R020", target, reason)
     return replace(grant, read_set=read_set, facts=replace(grant.facts, request_id=request.id))
 
 
@@ -221,9 +217,8 @@ def r070_silent(context: RuleContext) -> Decision | None:
     silent_s = context.holder_silence_ms(context.best_claimant) / 1000
     reason = f"{_holder_name(context)} stopped reporting ({silent_s:.1f} s)"
     takeovers = liveness.record_takeover(context.state, context.address, context.now_ms)
-    return replace(
-        _build_grant(context, "R070", context.best_claimant, reason), takeovers=takeovers
-    )
+    grant = _build_grant(context, "R070", context.best_claimant, reason)
+    return replace(grant, takeovers=takeovers)
 
 
 def r071_quorate_side(context: RuleContext) -> Decision | None:
@@ -261,16 +256,13 @@ def r080_drift(context: RuleContext) -> Decision | None:
         return None
     if liveness.is_moved_externally(holder, context.address.resource):
         return None
+    address, public_ips = context.address, holder.report.public_ips
     # Instance metadata never shows an overlay IP, which has no private IP index.
-    public_ips, is_in_metadata = (
-        holder.report.public_ips,
-        context.address.private_ip_index is not None,
-    )
-    if public_ips is None or not is_in_metadata or context.address.ip in public_ips:
+    if public_ips is None or address.private_ip_index is None or address.ip in public_ips:
         return None
     # Instance metadata lags behind a move, so a report from soon after the move proves nothing.
-    settled_for_ms = holder.report.sent_at_ms - context.address.changed_at_ms
-    if context.address.phase is not Phase.SETTLED or settled_for_ms <= context.drift_grace_ms:
+    settled_for_ms = holder.report.sent_at_ms - address.changed_at_ms
+    if address.phase is not Phase.SETTLED or settled_for_ms <= context.drift_grace_ms:
         return None
     return _build_grant(context, "R080", holder, f"it had been moved away from {holder.name}")
 
@@ -344,10 +336,7 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
     public_ips = node.report.public_ips if node.report else None
     # The node may already have the IP, for example if an operator moved the IP by hand while the
     # arbiter was unavailable.
-    is_already_there = context.address.holder != node.instance_id and context.address.ip in (
-        public_ips or ()
-    )
-    if is_already_there:
+    if context.address.holder != node.instance_id and context.address.ip in (public_ips or ()):
         reason += "; its instance metadata already shows the IP"
     facts = HistoryFacts(
         node=node.name,
@@ -393,12 +382,15 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
     The reason is a phrase that follows the node's name. With `force`, the target only has to be
     healthy, reporting and not outvoted by a partition with quorum; it may be in standby mode.
     """
-    others = (node for node in context.state.verified_nodes.values() if node is not target)
-    quorate_nodes = (
-        node for node in others if context.is_fresh(node) and node.report and node.report.quorate
-    )
-    if context.is_in_minority(target) and (other := next(quorate_nodes, None)):
-        return f"does not have quorum, but {other.name} does"
+    if context.is_in_minority(target):
+        for peer in context.state.verified_nodes.values():
+            if (
+                peer is not target
+                and context.is_fresh(peer)
+                and peer.report
+                and peer.report.quorate
+            ):
+                return f"does not have quorum, but {peer.name} does"
     if force:
         return context.unavailable_reason(target, ("online", "standby"))
     return context.unavailable_reason(target) or context.unsuitable_reason(target)
@@ -415,9 +407,8 @@ def find_claiming_target(context: RuleContext, request: FailoverRequest) -> Node
     if node is None or node.report is None or node is context.holder:
         return None
     reply = context.address.replies.get(node.instance_id)
-    if (reply and reply.verdict == REFUSE) or node.interface_problem(
-        context.address.private_ip_index
-    ):
+    was_refused = reply and reply.verdict == REFUSE
+    if was_refused or node.interface_problem(context.address.private_ip_index):
         return None
     is_new_claim = node.report.sent_at_ms > max(request.issued_at_ms, context.address.changed_at_ms)
     return node if is_new_claim and context.is_claiming(node) else None
@@ -446,13 +437,11 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
     # A report from before the grant may describe a service that has been stopped since.
     is_new_report = target.report and target.report.sent_at_ms > context.address.changed_at_ms
     if is_done and is_new_report and is_group_served_by(context, target):
-        return RequestEnd(
-            RequestOutcome.COMPLETED, f"served by {target.name} after {seconds:.1f} s"
-        )
+        summary = f"served by {target.name} after {seconds:.1f} s"
+        return RequestEnd(RequestOutcome.COMPLETED, summary)
     if context.now_ms >= request.until_ms:
-        return RequestEnd(
-            RequestOutcome.TIMED_OUT, f"{target.name} is still not serving after {seconds:.0f} s"
-        )
+        summary = f"{target.name} is still not serving after {seconds:.0f} s"
+        return RequestEnd(RequestOutcome.TIMED_OUT, summary)
     reason = _find_failure_reason(context, request, target)
     return RequestEnd(RequestOutcome.FAILED, f"{target.name} {reason}") if reason else None
 
@@ -470,14 +459,9 @@ def build_failback_request(
     if not (has_moved and context.is_paused) or request.previous_holder in ("", request.target):
         return None
     until_ms = context.now_ms + request.until_ms - request.issued_at_ms
-    return FailoverRequest(
-        # The original ID is truncated so that the new ID stays within the length limit.
-        f"{request.id[:58]}-back",
-        request.previous_holder,
-        False,
-        context.now_ms,
-        until_ms,
-    )
+    # The original ID is truncated so that the new ID stays within the length limit.
+    failback_id = f"{request.id[:58]}-back"
+    return FailoverRequest(failback_id, request.previous_holder, False, context.now_ms, until_ms)
 
 
 def _find_failure_reason(
@@ -502,10 +486,7 @@ def _find_failure_reason(
     # failure yet.
     if any(context.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
         return None
-    if (
-        report
-        and not progress
-        and report.sent_at_ms - request.issued_at_ms >= REQUEST_READ_TIMEOUT_MS
-    ):
+    unread_for_ms = report.sent_at_ms - request.issued_at_ms if report and not progress else 0
+    if unread_for_ms >= REQUEST_READ_TIMEOUT_MS:
         return "has not read the request; `eip-agent doctor` on that node shows the cause"
     return target_refusal_reason(context, target, force=request.force)

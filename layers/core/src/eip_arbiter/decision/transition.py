@@ -68,9 +68,8 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
     is_failover = address.holder not in (None, change.holder) and change.rule not in OPERATOR_RULES
-    recent_failovers = (
-        address.consecutive_failovers if now_ms - address.granted_at_ms < HOUR_MS else 0
-    )
+    is_within_hour = now_ms - address.granted_at_ms < HOUR_MS
+    recent_failovers = address.consecutive_failovers if is_within_hour else 0
     return replace(
         address,
         holder=change.holder,
