@@ -113,8 +113,8 @@ DOWN = {
     ),
     "the holder died in a pause": (
         of(going("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
-        "n1 is stopped according to EC2. "
-        "n2 cannot get the floating IP because the cluster is paused.",
+        ("n1 is stopped according to EC2. "
+         "n2 cannot get the floating IP because the cluster is paused."),
     ),
     "it was moved by hand in a pause": (
         of(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
