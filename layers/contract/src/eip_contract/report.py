@@ -1,36 +1,95 @@
-"""The node report: a full snapshot of what one node sees, and how it is read from JSON.
+"""The node report: its data classes, and its conversion to and from JSON.
 
-`events/node-report.schema.json` is the authority. Properties that a reader does not know are
-ignored, so that an agent may be newer than the control plane it talks to.
+The agent on each cluster node sends reports to the arbiter, the Lambda function that decides which
+node gets each floating IP. Every report contains the node's complete view of the cluster, so the
+next report replaces a lost one.
+
+Terms:
+
+- A node *claims* a floating IP when Pacemaker starts or runs the IP's resource on that node.
+- The arbiter *grants* the IP to one node, which becomes the *active node*.
+- A *failover request* is an operator's request to move an IP to a particular node.
+
+`events/node-report.schema.json` defines the format. The parser ignores unknown properties, so that
+an agent can be newer than the control plane.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
     IPV4_PATTERN,
-    MAX_COUNTER,
     NAME_PATTERN,
     TEXT_PATTERN,
-    Validator,
+    FieldReader,
+    format_untrusted,
 )
 from eip_contract.vote import Ballot
 
-# Reason codes: why Pacemaker would not run a resource, or why the agent cannot tell.
-#
-# Programs act on the code. The message that a report carries beside it is only displayed.
+SCHEMA_VERSION = 3
+"""The version of the format. Adding a property does not raise it; see docs/design.md."""
+
+DETAIL_TYPE = "Node Report"
+"""The `detail-type` of an EventBridge event that carries a report."""
+
+CAUSES = (
+    "heartbeat",
+    "membership",
+    "resource",
+    "claim",
+    "release",
+    "health",
+    "operator",
+    "shutdown",
+)
+"""The events that make an agent send a report."""
+PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
+"""A node's states in Pacemaker. `unknown` means that the agent cannot read the state."""
+QUORUM_MODES = ("unknown", "two_node", "majority", "device")
+"""How Corosync computes quorum. With `majority` or `device`, only one partition can have quorum."""
+RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
+"""The states of a Pacemaker resource on one node."""
+REQUEST_STATES = ("seen", "moving", "done", "failed")
+"""The stages of a failover request on its target node."""
+
+MAX_NODES = 16
+"""The most entries in a list of nodes."""
+MAX_PUBLIC_IPS = 16
+"""The most public IPs that a node can report."""
+MAX_RESOURCES = 8
+"""The most resources, and the most failing health checks, that a node can report."""
+MAX_PROPERTIES = 32
+"""The most properties in a nested object. This allows for properties that later releases add."""
+MAX_DURATION_MS = 10 * 365 * 86_400_000
+"""The longest duration that a report can contain: ten years."""
+MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
+"""The valid range of `NodeReport.next_report_within_ms`."""
+
+
+class ReportRejected(ValueError):
+    """A report or an event is rejected and must not change any state.
+
+    Attributes:
+        reason: A short code for logs and metrics, such as `malformed` or `identity`.
+    """
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
 
 
 class ReasonCode(Enum):
-    """The most likely reason that `could_run` or `next_node` is negative or unknown.
+    """Why Pacemaker would not run a resource, or why the agent cannot predict whether it would.
 
-    A release may add codes. An older reader sees them as `UNKNOWN`.
+    A code gives the most likely cause of a negative or unknown `ResourceState.could_run` or
+    `ResourceState.next_node`. Programs act on the code and only display the accompanying message.
+    A release may add codes, which an older reader treats as `UNKNOWN`.
     """
 
     UNKNOWN = "unknown"
@@ -88,47 +147,14 @@ class ReasonCode(Enum):
             return cls.UNKNOWN
 
 
-_T = TypeVar("_T")
-
-SCHEMA_VERSION = 3
-"""Stays as it is when a version adds a property: see "Versions" in docs/design.md."""
-
-DETAIL_TYPE = "Node Report"
-
-CAUSES = (
-    "heartbeat",
-    "membership",
-    "resource",
-    "claim",
-    "release",
-    "health",
-    "operator",
-    "shutdown",
-)
-PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
-QUORUM_MODES = ("unknown", "two_node", "majority", "device")
-RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
-REQUEST_STATES = ("seen", "moving", "done", "failed")
-
-MAX_NODES = 16
-MAX_PUBLIC_IPS = 16
-MAX_RESOURCES = 8
-MAX_PROPERTIES = 32  # of one object: room for what later versions add
-MAX_DURATION_MS = 10 * 365 * 86_400_000
-MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
-
-
-class ReportRejected(ValueError):
-    """A report that must change no state; `reason` is a counter's name, the text says why."""
-
-    def __init__(self, reason: str, message: str) -> None:
-        super().__init__(message)
-        self.reason = reason
-
-
 @dataclass(frozen=True)
 class Suspect:
-    """A node that the reporter lost sight of, and for how long on the reporter's own clock."""
+    """A node that the reporting node cannot reach via Corosync.
+
+    Attributes:
+        node_name: The Pacemaker name of the unreachable node.
+        for_ms: How long the node has been unreachable, by the reporting node's monotonic clock.
+    """
 
     node_name: str
     for_ms: int
@@ -136,20 +162,26 @@ class Suspect:
 
 @dataclass(frozen=True)
 class ResourceState:
-    """What Pacemaker says of a resource on this node, and for how long it has said so.
+    """The state of one Pacemaker resource on the reporting node.
 
-    `for_ms` is measured by the node's own monotonic clock and only ever delays a decision: two
-    machines' clocks are never compared.
+    `could_run` and `next_node` are predictions by Pacemaker's scheduler, and are None if the agent
+    could not get a prediction. The automatic failover rules ignore them. Readiness checks, failover
+    requests and the quorum device use them.
 
-    Next is what Pacemaker's scheduler would do, None where it could not be asked: `could_run`,
-    whether the resource would run on this node, given the chance; `next_node`, on which node it
-    would run if the address's holder failed (without one, the node on which Pacemaker has it),
-    empty for nowhere; it may be a remote node. If either is negative or unknown, `reason_code` is
-    the cause, and `reason` is a message about it that is only displayed. The
-    failover rules ignore these fields; readiness, failover requests and the quorum device use them.
-
-    `claim` is the `seq` of the first report of a start, while it waits and while its failure
-    bans this node. `group` is Pacemaker's group or clone, if another watched resource is in it too.
+    Attributes:
+        state: One of `RESOURCE_STATES`.
+        for_ms: How long the resource has been in this state, by the node's monotonic clock, so
+            that the clocks of two machines are never compared. It can only delay a decision.
+        could_run: Whether Pacemaker would run the resource on this node if it had to fail over.
+        next_node: The node on which the resource would run if the active node failed, or "" if it
+            would not run anywhere. It may be a Pacemaker Remote node. If no node has the IP, the
+            prediction assumes the failure of the node that runs the resource.
+        reason: A message that explains `reason_code`. It is only displayed.
+        claim: The `seq` of the first report about the current start operation. It is set while the
+            start waits for the arbiter, and while a failed start bans the resource from this node.
+        group: The Pacemaker group or clone that contains the resource, if it also contains another
+            resource that the agent monitors; otherwise "".
+        reason_code: Why `could_run` or `next_node` is negative or unknown.
     """
 
     state: str
@@ -162,26 +194,34 @@ class ResourceState:
     reason_code: ReasonCode | None = None
 
     def to_detail(self) -> dict[str, Any]:
-        """As a report carries it; what is not known is left out."""
-        raw: dict[str, Any] = {"state": self.state, "for_ms": self.for_ms}
+        """Return the resource's JSON object for a report, without the fields that are not set."""
+        detail: dict[str, Any] = {"state": self.state, "for_ms": self.for_ms}
         if self.could_run is not None:
-            raw["could_run"] = self.could_run
+            detail["could_run"] = self.could_run
         if self.next_node is not None:
-            raw["next_node"] = self.next_node
+            detail["next_node"] = self.next_node
         if self.reason_code is not None:
-            raw["reason_code"] = self.reason_code.value
+            detail["reason_code"] = self.reason_code.value
         if self.reason:
-            raw["reason"] = self.reason
+            detail["reason"] = self.reason
         if self.claim is not None:
-            raw["claim"] = self.claim
+            detail["claim"] = self.claim
         if self.group:
-            raw["group"] = self.group
-        return raw
+            detail["group"] = self.group
+        return detail
 
 
 @dataclass(frozen=True)
 class PacemakerStatus:
-    """This node in its own Pacemaker's eyes; `members` are Pacemaker node names."""
+    """The state of the reporting node and its partition, according to the local Pacemaker.
+
+    Attributes:
+        state: One of `PACEMAKER_STATES`.
+        dc: The name of the Designated Controller, or None if none is known.
+        quorate: Whether the node's partition has quorum.
+        quorum_mode: One of `QUORUM_MODES`.
+        members: The Pacemaker names of the nodes in the partition.
+    """
 
     state: str
     dc: str | None
@@ -192,7 +232,14 @@ class PacemakerStatus:
 
 @dataclass(frozen=True)
 class RequestProgress:
-    """An operator's order to this node, and how far it has come here."""
+    """The progress of a failover request whose target is the reporting node.
+
+    Attributes:
+        id: The ID of the request.
+        state: One of `REQUEST_STATES`.
+        detail: A message for operators, such as the reason for a failure. It cannot be empty, so
+            the default is the text "none".
+    """
 
     id: str
     state: str
@@ -201,13 +248,36 @@ class RequestProgress:
 
 @dataclass(frozen=True)
 class NodeReport:
-    """One report. Order among the reports of a node is `(incarnation, seq)`, never a clock.
+    """One node's view of itself and its cluster.
 
-    `awaiting` names the resources that this node runs or starts without knowing that the address
-    was granted to it. `public_ips` is None when the metadata service did not answer. `peers` are
-    the instances that have shared a Corosync membership with this node since its agent started.
-    `left`: the agent stops, and has just seen that Pacemaker has no resource of ours.
-    `followed` names the resources whose address another resource agent, such as awseip, moves.
+    A node's reports are ordered by `(incarnation, seq)` and never by a timestamp.
+
+    Attributes:
+        cluster_id: The value of the instance's `eip-arbiter:cluster` tag.
+        node_name: The node's name in Pacemaker.
+        instance_id: The node's EC2 instance ID.
+        availability_zone: The instance's Availability Zone.
+        incarnation: A number that increases whenever the agent restarts.
+        seq: The sequence number of the report within the incarnation, starting at 0.
+        observed_at_ms: The node's time, in milliseconds since the epoch. No decision uses it.
+        next_report_within_ms: The time within which the next report is due.
+        cause: Why the agent sent the report; one of `CAUSES`.
+        pacemaker: The node's state in Pacemaker.
+        suspects: The nodes that this node cannot reach.
+        resources: The state of each floating IP's resource on this node, by resource name.
+        awaiting: The resources that are starting or running here, but whose IP has not been granted
+            to this node as far as the agent knows.
+        failing: A description of each health check that fails on this node.
+        public_ips: The instance's public IPs according to the instance metadata service, or None
+            if that service did not respond.
+        request: The progress of a failover request to this node, if there is one.
+        peers: The IDs of the instances that have shared a Corosync membership with this node since
+            its agent started.
+        corosync_cluster: The cluster's name in Corosync, or "" if it is unknown.
+        left: The node has stopped using the arbiter: the agent is shutting down, and has just
+            confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
+        followed: The resources whose IP is moved by another resource agent, such as `awseip`.
+        ballot: The state of the node's quorum device, or None if the device is not configured.
     """
 
     cluster_id: str
@@ -234,11 +304,15 @@ class NodeReport:
 
     @property
     def opens_challenge(self) -> bool:
-        """Whether this report opens a challenge: a node is suspected or a claim is pending."""
+        """Return True if this node cannot reach another node or is waiting for a grant.
+
+        Such a report starts a challenge: a period in which the active node must report in order to
+        keep its IP.
+        """
         return bool(self.suspects or self.awaiting)
 
     def to_detail(self) -> dict[str, Any]:
-        """The `detail` of the EventBridge event, ready for `json.dumps`."""
+        """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
         optional = {"peers": list(self.peers), "followed": list(self.followed), "left": self.left}
         return {
             "schema_version": SCHEMA_VERSION,
@@ -256,7 +330,7 @@ class NodeReport:
                 "members": list(self.pacemaker.members),
             },
             "suspects": [dataclasses.asdict(suspect) for suspect in self.suspects],
-            "resources": {k: v.to_detail() for k, v in self.resources.items()},
+            "resources": {name: state.to_detail() for name, state in self.resources.items()},
             "awaiting": list(self.awaiting),
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
@@ -268,139 +342,144 @@ class NodeReport:
 
 
 def parse_report(detail: Any) -> NodeReport:
-    """Reads a report from a decoded JSON document.
+    """Validate a decoded JSON document and return it as a report.
 
     Raises:
-        ReportRejected: with every problem in one message; reason `schema_version` for a version
-            that this reader does not know, `malformed` for anything else.
+        ReportRejected: The reason is `schema_version` if the version is not supported. Otherwise it
+            is `malformed`, and the message lists up to eight errors.
     """
     if not isinstance(detail, dict):
         raise ReportRejected("malformed", "the report is not a JSON object")
     if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
         raise ReportRejected("schema_version", _describe_version_mismatch(version))
-    p, corosync = Validator(), detail.get("corosync_cluster")
+    # The properties with a default may be omitted, but must not be null.
+    reader = FieldReader({"peers": [], "followed": [], "left": False, **detail})
+    has_corosync_cluster = reader.has("corosync_cluster")
     report = NodeReport(
-        cluster_id=p.string("cluster_id", detail.get("cluster_id"), NAME_PATTERN),
-        node_name=p.string("node_name", detail.get("node_name"), NAME_PATTERN),
-        instance_id=p.string("instance_id", detail.get("instance_id"), INSTANCE_ID_PATTERN),
-        availability_zone=p.string(
-            "availability_zone", detail.get("availability_zone"), NAME_PATTERN
+        cluster_id=reader.read_string("cluster_id"),
+        node_name=reader.read_string("node_name"),
+        instance_id=reader.read_string("instance_id", INSTANCE_ID_PATTERN),
+        availability_zone=reader.read_string("availability_zone"),
+        incarnation=reader.read_integer("incarnation", low=1),
+        seq=reader.read_integer("seq"),
+        observed_at_ms=reader.read_integer("observed_at_ms"),
+        next_report_within_ms=reader.read_integer(
+            "next_report_within_ms", MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS
         ),
-        incarnation=p.integer("incarnation", detail.get("incarnation"), 1, MAX_COUNTER),
-        seq=p.integer("seq", detail.get("seq"), 0, MAX_COUNTER),
-        observed_at_ms=p.integer("observed_at_ms", detail.get("observed_at_ms"), 0, MAX_COUNTER),
-        next_report_within_ms=p.integer(
-            "next_report_within_ms",
-            detail.get("next_report_within_ms"),
-            MIN_REPORT_INTERVAL_MS,
-            MAX_REPORT_INTERVAL_MS,
-        ),
-        cause=p.choice("cause", detail.get("cause"), CAUSES),
-        pacemaker=_pacemaker(p, detail.get("pacemaker")),
-        suspects=_suspects(p, detail.get("suspects")),
-        resources=_resources(p, detail.get("resources")),
-        awaiting=p.strings("awaiting", detail.get("awaiting"), NAME_PATTERN, MAX_RESOURCES),
-        failing=_failing(p, detail.get("health")),
-        public_ips=_public_ips(p, detail.get("public_ips")),
-        request=_read_request(p, detail.get("request")),
-        peers=p.strings("peers", detail.get("peers", []), INSTANCE_ID_PATTERN, MAX_NODES),
-        corosync_cluster=""
-        if corosync is None
-        else p.string("corosync_cluster", corosync, NAME_PATTERN),
-        left=p.boolean("left", detail.get("left", False)),
-        followed=p.strings("followed", detail.get("followed", []), NAME_PATTERN, MAX_RESOURCES),
-        ballot=Ballot.read(p, detail["ballot"]) if "ballot" in detail else None,
+        cause=reader.read_choice("cause", CAUSES),
+        pacemaker=_read_pacemaker(reader.read_object("pacemaker", MAX_PROPERTIES)),
+        suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
+        resources=_read_resources(reader),
+        awaiting=reader.read_strings("awaiting", NAME_PATTERN, MAX_RESOURCES),
+        failing=_read_failing_checks(reader.read_object("health", MAX_PROPERTIES)),
+        public_ips=_read_public_ips(reader),
+        request=_read_request(reader) if reader.has("request") else None,
+        peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
+        corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
+        left=reader.read_boolean("left"),
+        followed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
+        ballot=_read_ballot(reader) if "ballot" in detail else None,
     )
     for resource in report.awaiting:
         if resource not in report.resources:
-            p.add_error("awaiting", f"{resource!a} is not among the resources")
-    if p.errors:
-        raise ReportRejected("malformed", "; ".join(p.errors[:8]))
+            reader.add_error("awaiting", f"{resource!a} is not listed in resources")
+    if reader.errors:
+        raise ReportRejected("malformed", "; ".join(reader.errors[:8]))
     return report
 
 
 def _describe_version_mismatch(version: Any) -> str:
+    """Return the error message for an unsupported `schema_version`, including how to fix it."""
     if version in range(1, SCHEMA_VERSION):
         return (
             "the agent is too old for this stack: pause the cluster, then upgrade eip-agent "
             "on all of its nodes"
         )
-    return f"schema_version is not {SCHEMA_VERSION}: install the agent of the stack's version"
+    return f"schema_version must be {SCHEMA_VERSION}: install the eip-agent that matches the stack"
 
 
-def _pacemaker(p: Validator, value: Any) -> PacemakerStatus:
-    raw = p.mapping("pacemaker", value, MAX_PROPERTIES)
-    dc = raw.get("dc")
+def _read_pacemaker(pacemaker: FieldReader) -> PacemakerStatus:
+    """Read the report's `pacemaker` object."""
     return PacemakerStatus(
-        state=p.choice("pacemaker.state", raw.get("state"), PACEMAKER_STATES),
-        dc=None if dc is None else p.string("pacemaker.dc", dc, NAME_PATTERN),
-        quorate=p.boolean("pacemaker.quorate", raw.get("quorate")),
-        quorum_mode=p.choice("pacemaker.quorum_mode", raw.get("quorum_mode"), QUORUM_MODES),
-        members=p.strings("pacemaker.members", raw.get("members"), NAME_PATTERN, MAX_NODES),
+        state=pacemaker.read_choice("state", PACEMAKER_STATES),
+        dc=pacemaker.read_string("dc") if pacemaker.has("dc") else None,
+        quorate=pacemaker.read_boolean("quorate"),
+        quorum_mode=pacemaker.read_choice("quorum_mode", QUORUM_MODES),
+        members=pacemaker.read_strings("members", NAME_PATTERN, MAX_NODES),
     )
 
 
-def _suspects(p: Validator, value: Any) -> tuple[Suspect, ...]:
-    suspects = []
-    for i, entry in enumerate(p.sequence("suspects", value, MAX_NODES)):
-        where = f"suspects[{i}]"
-        raw = p.mapping(where, entry, MAX_PROPERTIES)
-        suspects.append(
-            Suspect(
-                node_name=p.string(f"{where}.node_name", raw.get("node_name"), NAME_PATTERN),
-                for_ms=p.integer(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
-            )
-        )
-    return tuple(suspects)
+def _read_suspects(suspects: FieldReader) -> tuple[Suspect, ...]:
+    """Read the report's `suspects` list."""
+    entries = (suspects.read_object(index, MAX_PROPERTIES) for index in suspects.values)
+    return tuple(
+        Suspect(entry.read_string("node_name"), entry.read_integer("for_ms", high=MAX_DURATION_MS))
+        for entry in entries
+    )
 
 
-def _resources(p: Validator, value: Any) -> dict[str, ResourceState]:
-    resources = {}
-    for name, entry in p.mapping("resources", value, MAX_RESOURCES).items():
-        p.string("resources (a name)", name, NAME_PATTERN)
-        resources[name] = _resource(p, f"resources.{name[:64]!a}", entry)
-    return resources
+def _read_resources(report: FieldReader) -> dict[str, ResourceState]:
+    """Read the report's `resources` object, whose keys are Pacemaker resource names."""
+    resources = report.read_object("resources", MAX_RESOURCES)
+    states = {}
+    for name in resources.values:
+        # Check the name first, because error messages about the resource's fields include it.
+        if NAME_PATTERN.match(name):
+            states[name] = _read_resource(resources.read_object(name, MAX_PROPERTIES))
+        else:
+            report.add_error("resources", f"{format_untrusted(name)} is not a valid resource name")
+    return states
 
 
-def _resource(p: Validator, where: str, value: Any) -> ResourceState:
-    raw = p.mapping(where, value, MAX_PROPERTIES)
-
-    def optional(key: str, read: Callable[..., _T], *bounds: Any) -> _T | None:
-        return None if raw.get(key) is None else read(f"{where}.{key}", raw[key], *bounds)
-
-    code = optional("reason_code", p.string, NAME_PATTERN)
+def _read_resource(resource: FieldReader) -> ResourceState:
+    """Read one entry of the report's `resources` object."""
+    code = resource.read_string("reason_code") if resource.has("reason_code") else None
+    # `next_node` is null if it is unknown, and "" if no node would run the resource.
+    next_node = resource.values.get("next_node")
     return ResourceState(
-        state=p.choice(f"{where}.state", raw.get("state"), RESOURCE_STATES),
-        for_ms=p.integer(f"{where}.for_ms", raw.get("for_ms"), 0, MAX_DURATION_MS),
-        could_run=optional("could_run", p.boolean),
-        next_node=""
-        if raw.get("next_node") == ""
-        else optional("next_node", p.string, NAME_PATTERN),
-        reason=optional("reason", p.string, TEXT_PATTERN) or "",
-        claim=optional("claim", p.integer, 0, MAX_COUNTER),
-        group=optional("group", p.string, NAME_PATTERN) or "",
+        state=resource.read_choice("state", RESOURCE_STATES),
+        for_ms=resource.read_integer("for_ms", high=MAX_DURATION_MS),
+        could_run=resource.read_boolean("could_run") if resource.has("could_run") else None,
+        next_node=next_node if next_node in (None, "") else resource.read_string("next_node"),
+        reason=resource.read_string("reason", TEXT_PATTERN) if resource.has("reason") else "",
+        claim=resource.read_integer("claim") if resource.has("claim") else None,
+        group=resource.read_string("group") if resource.has("group") else "",
         reason_code=None if code is None else ReasonCode.parse(code),
     )
 
 
-def _failing(p: Validator, value: Any) -> tuple[str, ...]:
-    raw = p.mapping("health", value, MAX_PROPERTIES)
-    failing = p.strings("health.failing", raw.get("failing"), TEXT_PATTERN, MAX_RESOURCES)
-    if p.boolean("health.ok", raw.get("ok")) == bool(failing):
-        p.add_error("health", "ok and failing contradict each other")
+def _read_failing_checks(health: FieldReader) -> tuple[str, ...]:
+    """Read the report's `health` object, and return the descriptions of the failing checks."""
+    failing = health.read_strings("failing", TEXT_PATTERN, MAX_RESOURCES)
+    if health.read_boolean("ok") == bool(failing):
+        health.add_error("ok", "must be true if health.failing is empty, and false otherwise")
     return failing
 
 
-def _public_ips(p: Validator, value: Any) -> tuple[str, ...] | None:
-    return None if value is None else p.strings("public_ips", value, IPV4_PATTERN, MAX_PUBLIC_IPS)
-
-
-def _read_request(p: Validator, value: Any) -> RequestProgress | None:
-    if value is None:
+def _read_public_ips(report: FieldReader) -> tuple[str, ...] | None:
+    """Read the report's `public_ips` list, or return None if the node does not know its IPs."""
+    if not report.has("public_ips"):
         return None
-    raw = p.mapping("request", value, MAX_PROPERTIES)
+    return report.read_strings("public_ips", IPV4_PATTERN, MAX_PUBLIC_IPS)
+
+
+def _read_request(report: FieldReader) -> RequestProgress:
+    """Read the report's `request` object."""
+    request = report.read_object("request", MAX_PROPERTIES)
     return RequestProgress(
-        id=p.string("request.id", raw.get("id"), NAME_PATTERN),
-        state=p.choice("request.state", raw.get("state"), REQUEST_STATES),
-        detail=p.string("request.detail", raw.get("detail"), TEXT_PATTERN),
+        id=request.read_string("id"),
+        state=request.read_choice("state", REQUEST_STATES),
+        detail=request.read_string("detail", TEXT_PATTERN),
+    )
+
+
+def _read_ballot(report: FieldReader) -> Ballot:
+    """Read the report's `ballot` object, which describes the node's quorum device."""
+    ballot = report.read_object("ballot", MAX_PROPERTIES)
+    return Ballot(
+        ring=ballot.read_integer("ring"),
+        last_full_ring=ballot.read_integer("last_full_ring"),
+        votes_returned=ballot.read_integer("votes_returned"),
+        keeps_vote=ballot.read_boolean("keeps_vote"),
+        reconnected=ballot.read_boolean("reconnected"),
     )

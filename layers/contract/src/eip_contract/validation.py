@@ -1,135 +1,159 @@
-"""Checks of single values that came over the wire: each notes a problem instead of raising.
+"""Helpers that parse and validate JSON from untrusted sources.
 
-Only here are bounds and patterns of text written down for Python; `events/` says the same as JSON
-Schema, and the tests hold the two together.
+The JSON Schemas in `events/` contain the same patterns and limits as this package, and the tests
+check that the two agree.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from dataclasses import dataclass, field
 from typing import Any
 
 NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z", re.ASCII)
+"""An identifier, such as the name of a cluster, a node or a Pacemaker resource."""
+
 INSTANCE_ID_PATTERN = re.compile(r"i-(?:[0-9a-f]{8}|[0-9a-f]{17})\Z", re.ASCII)
+"""An EC2 instance ID, in the short or the long format."""
+
 IPV4_PATTERN = re.compile(r"(?:(?:25[0-5]|2[0-4][0-9]|1?[0-9]?[0-9])(?:\.(?!\Z)|\Z)){4}", re.ASCII)
+"""An IPv4 address in dotted decimal notation."""
+
 TEXT_PATTERN = re.compile(r"[\x20-\x7e]{1,120}\Z", re.ASCII)
-"""Printable ASCII: a report's text reaches logs, pages and terminals, so nothing else may."""
+"""Free text. Only printable ASCII is allowed, because it is shown in logs, pages and terminals."""
 
 MAX_COUNTER = 2**53 - 1
-"""The largest whole number that every JSON reader keeps exact."""
-
+"""The largest integer that every JSON parser can represent exactly."""
 
 MAX_DISPLAY_CHARACTERS = 48
+"""How much of an invalid value an error message quotes."""
+
+PARSE_ERRORS = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError)
+"""The exceptions that code can raise when it reads a document with an unexpected structure."""
+
+_MAX_JSON_DEPTH = 64
+"""How deeply arrays and objects may be nested. Valid documents stay far below this limit."""
+
+_JSON_TOKEN_PATTERN = re.compile(r'\\.|["\[\]{}]', re.DOTALL)
+"""An escape sequence, a quote or a bracket. These are enough to track the nesting depth."""
 
 
-class Validator:
-    """Collects what is wrong with a document, so that all of it is said at once."""
+@dataclass
+class FieldReader:
+    """Reads and validates the fields of one JSON object.
 
-    def __init__(self) -> None:
-        self.errors: list[str] = []
+    If a field is missing or invalid, a `read_*` method records an error and returns a placeholder
+    of the right type. The caller can therefore report all errors together, but must check `errors`
+    before using any value.
 
-    def add_error(self, where: str, what: str) -> None:
-        """Notes one problem."""
-        self.errors.append(f"{where}: {what}")
+    Attributes:
+        values: The decoded JSON object.
+        prefix: The path to this object, such as `"pacemaker."`, for use in error messages.
+        errors: The error messages so far. Readers of nested objects append to the same list.
+    """
 
-    def string(self, where: str, value: Any, pattern: re.Pattern[str]) -> str:
-        """A string that matches the pattern, or an empty one and a problem."""
+    values: dict[str, Any]
+    prefix: str = ""
+    errors: list[str] = field(default_factory=list)
+
+    def has(self, key: str) -> bool:
+        """Return True if the field is present and not null."""
+        return self.values.get(key) is not None
+
+    def add_error(self, key: str, message: str) -> None:
+        """Record an error for a field."""
+        self.errors.append(f"{self.prefix}{key}: {message}")
+
+    def read_string(self, key: str, pattern: re.Pattern[str] = NAME_PATTERN) -> str:
+        """Return a string that matches the pattern, or record an error and return ""."""
+        value = self.values.get(key)
         if isinstance(value, str) and pattern.match(value):
             return value
-        self.add_error(where, f"{format_untrusted(value)} does not match {pattern.pattern}")
+        self.add_error(key, f"{format_untrusted(value)} does not match {pattern.pattern}")
         return ""
 
-    def choice(self, where: str, value: Any, allowed: tuple[str, ...]) -> str:
-        """One of the allowed words, or the first of them and a problem."""
-        if isinstance(value, str) and value in allowed:
+    def read_choice(self, key: str, choices: tuple[str, ...]) -> str:
+        """Return a string that is in `choices`, or record an error and return the first choice."""
+        value = self.values.get(key)
+        if isinstance(value, str) and value in choices:
             return value
-        self.add_error(where, f"{format_untrusted(value)} is not one of {', '.join(allowed)}")
-        return allowed[0]
+        self.add_error(key, f"{format_untrusted(value)} is not one of {', '.join(choices)}")
+        return choices[0]
 
-    def integer(self, where: str, value: Any, low: int, high: int) -> int:
-        """A whole number in the range, or its lower end and a problem."""
-        # A bool is an int in Python, but not in JSON.
+    def read_integer(self, key: str, low: int = 0, high: int = MAX_COUNTER) -> int:
+        """Return an integer from `low` to `high` inclusive, or record an error and return `low`."""
+        value = self.values.get(key)
+        # Python treats booleans as integers, but JSON does not.
         if isinstance(value, int) and not isinstance(value, bool) and low <= value <= high:
             return value
-        self.add_error(
-            where, f"{format_untrusted(value)} is not a whole number from {low} to {high}"
-        )
+        self.add_error(key, f"{format_untrusted(value)} is not an integer from {low} to {high}")
         return low
 
-    def boolean(self, where: str, value: Any) -> bool:
-        """A JSON boolean, or false and a problem."""
+    def read_boolean(self, key: str) -> bool:
+        """Return a boolean, or record an error and return False."""
+        value = self.values.get(key)
         if isinstance(value, bool):
             return value
-        self.add_error(where, f"{format_untrusted(value)} is not true or false")
+        self.add_error(key, f"{format_untrusted(value)} is not true or false")
         return False
 
-    def mapping(self, where: str, value: Any, most: int) -> dict[str, Any]:
-        """An object with at most so many entries, or an empty one and a problem."""
-        if not isinstance(value, dict):
-            self.add_error(where, f"{format_untrusted(value)} is not an object")
-        elif len(value) > most:
-            self.add_error(where, f"has {len(value)} entries, more than {most}")
-        else:
-            return value
-        return {}
+    def read_object(self, key: str, max_entries: int) -> FieldReader:
+        """Return a reader for a nested object, or record an error and return an empty reader."""
+        value = self.values.get(key)
+        if not isinstance(value, dict) or len(value) > max_entries:
+            self.add_error(key, f"must be an object with at most {max_entries} entries")
+            value = {}
+        return FieldReader(value, f"{self.prefix}{key}.", self.errors)
 
-    def sequence(self, where: str, value: Any, most: int) -> list[Any]:
-        """A list with at most so many entries, or an empty one and a problem."""
-        if not isinstance(value, list):
-            self.add_error(where, f"{format_untrusted(value)} is not a list")
-        elif len(value) > most:
-            self.add_error(where, f"has {len(value)} entries, more than {most}")
-        else:
-            return value
-        return []
+    def read_list(self, key: str, max_entries: int) -> FieldReader:
+        """Return a reader for a list, or record an error and return an empty reader.
 
-    def strings(
-        self, where: str, value: Any, pattern: re.Pattern[str], most: int
-    ) -> tuple[str, ...]:
-        """A list of strings that match the pattern; each bad entry is a problem."""
-        entries = self.sequence(where, value, most)
-        return tuple(
-            self.string(f"{where}[{i}]", entry, pattern) for i, entry in enumerate(entries)
-        )
+        The keys of the returned reader are `"[0]"`, `"[1]"` and so on, so that error messages name
+        an entry as `members[1]`.
+        """
+        value = self.values.get(key)
+        if not isinstance(value, list) or len(value) > max_entries:
+            self.add_error(key, f"must be a list with at most {max_entries} entries")
+            value = []
+        entries = {f"[{index}]": entry for index, entry in enumerate(value)}
+        return FieldReader(entries, f"{self.prefix}{key}", self.errors)
+
+    def read_strings(self, key: str, pattern: re.Pattern[str], max_entries: int) -> tuple[str, ...]:
+        """Return a list's strings, and record an error for each entry that does not match."""
+        entries = self.read_list(key, max_entries)
+        return tuple(entries.read_string(index, pattern) for index in entries.values)
 
 
 def format_untrusted(value: Any) -> str:
-    """A short, printable form of a JSON value that nobody vouches for."""
+    """Return an untrusted JSON value as short, printable ASCII for use in an error message."""
     text = ascii(value) if isinstance(value, str) else json.dumps(value, default=ascii)
     return text if len(text) <= MAX_DISPLAY_CHARACTERS else f"{text[:MAX_DISPLAY_CHARACTERS]}..."
 
 
-# JSON from outside of this process, read without a way to end it.
-#
-# Python's own reader follows nested values on the stack: a thousand brackets raise an error that is
-# no ValueError, and under Python 3.13 some ten thousand end the process by a signal.
-
-PARSE_ERRORS = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError)
-"""What code raises when it reads a document that has another shape than it expects."""
-
-_MOST_NESTED = 64
-_MARKS = re.compile(r'\\.|["\[\]{}]', re.DOTALL)
-
-
 def parse_json_object(text: str | bytes) -> dict[str, Any]:
-    """The object that a text is.
+    """Parse an untrusted JSON object.
+
+    The nesting depth is checked first, because `json.loads` is recursive. About a thousand nested
+    brackets make it raise `RecursionError`, and on Python 3.13, about ten thousand can crash the
+    process.
 
     Raises:
-        ValueError: it is not JSON, not an object, or nested deeper than anything that we are told.
+        ValueError: The text is not valid JSON, is not an object, or is nested too deeply.
     """
     if isinstance(text, bytes):
         text = text.decode("utf-8", "replace")
-    depth, is_string = 0, False
-    for found in _MARKS.finditer(text):
-        mark = found.group()
-        if mark == '"':
-            is_string = not is_string
-        elif not is_string:
-            depth += {"[": 1, "{": 1, "]": -1, "}": -1}.get(mark, 0)
-            if depth > _MOST_NESTED:
-                raise ValueError(f"it is nested more than {_MOST_NESTED} deep")
+    depth = 0
+    is_in_string = False
+    for match in _JSON_TOKEN_PATTERN.finditer(text):
+        token = match.group()
+        if token == '"':  # noqa: S105 - this is a JSON token, not a credential
+            is_in_string = not is_in_string
+        elif not is_in_string:
+            depth += {"[": 1, "{": 1, "]": -1, "}": -1}.get(token, 0)
+            if depth > _MAX_JSON_DEPTH:
+                raise ValueError(f"the JSON is nested more than {_MAX_JSON_DEPTH} levels deep")
     value = json.loads(text)
     if not isinstance(value, dict):
-        raise ValueError("it is not an object")
+        raise ValueError("the JSON value is not an object")
     return value

@@ -1,17 +1,35 @@
-"""The third vote: a node's question in its report, and the arbiter's answer in the state."""
+"""The messages of the quorum device, the arbiter's tie-breaking vote in a two-node cluster.
+
+When the two nodes lose contact, each needs this vote to keep quorum in Corosync. A node requests
+the vote with the `Ballot` in its report. The arbiter (the Lambda function that receives reports)
+gives the vote to at most one node, and writes a `Vote` for each requesting node to the cluster's
+state. The agent on the winning node then casts the vote in its local Corosync.
+
+A ring is one Corosync membership. Corosync numbers the rings in increasing order.
+"""
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from eip_contract.validation import MAX_COUNTER, Validator
+# The values of `Vote.state`.
+LENT = "lent"
+"""The node may cast the vote as long as its reports reach the arbiter."""
+KEPT = "kept"
+"""The node may cast the vote even if its reports do not reach the arbiter."""
+RECALLED = "recalled"
+"""The node must return the vote."""
+REFUSED = "refused"
+"""The other node has the vote."""
 
-LENT, KEPT, RECALLED, REFUSED = "lent", "kept", "recalled", "refused"
-"""It has the vote while it is heard; even while it is not; is to give it back; another has it."""
+LEASE_MS = 20_000
+"""How long a node may cast a `LENT` vote after sending a report that the arbiter received."""
 
-LEASE_MS, DEVICE_TIMEOUT_MS = 20_000, 10_000
-"""A node casts a lent vote for so long after it sent a report that was heard, and Corosync counts
-the last vote of a dead agent for so long. After both, the arbiter may give it to another node."""
+DEVICE_TIMEOUT_MS = 10_000
+"""How long Corosync keeps counting the vote after the agent dies.
+
+The arbiter waits for `LEASE_MS` plus this time before it gives the vote to the other node.
+"""
 
 
 class Ballot(NamedTuple):
@@ -34,19 +52,19 @@ class Ballot(NamedTuple):
 
     @property
     def needs_vote(self) -> bool:
-        """Whether the node is alone, and so needs the vote."""
+        """Return True if the node is alone in its membership, and therefore requests the vote."""
         return self.ring != self.last_full_ring
-
-    @classmethod
-    def read(cls, p: Validator, value: Any) -> Ballot:
-        """From a report's JSON."""
-        raw = p.mapping("ballot", value, 32)
-        ring, full, returned = (p.integer(n, raw.get(n), 0, MAX_COUNTER) for n in cls._fields[:3])
-        return cls(ring, full, returned, *(p.boolean(n, raw.get(n)) for n in cls._fields[3:]))
 
 
 class Vote(NamedTuple):
-    """The answer to one question, and since when it stands: the arbiter's milliseconds."""
+    """The arbiter's reply to a node that requested the vote.
+
+    Attributes:
+        state: `LENT`, `KEPT`, `RECALLED` or `REFUSED`.
+        ring: The `ring` of the ballot that this reply is for.
+        votes_returned: The `votes_returned` of that ballot.
+        at_ms: When the arbiter gave the vote, in milliseconds since the epoch; 0 if it refused.
+    """
 
     state: str
     ring: int
@@ -54,6 +72,6 @@ class Vote(NamedTuple):
     at_ms: int = 0
 
     def is_for_ballot(self, ballot: Ballot | None) -> bool:
-        """Whether it answers what the node asks now."""
+        """Return True if this is the reply to the given ballot and not to an earlier request."""
         requested = (ballot.ring, ballot.votes_returned) if ballot else None
         return requested == (self.ring, self.votes_returned)
