@@ -264,5 +264,5 @@ def test_a_waiting_start_gives_up_when_the_arbiter_says_no(node: FakeNode) -> No
     loser = losing(node)
     node.region.reason = "split"
     assert loser.wait(30) == 1
-    assert "this is a split-brain" in node.log()
+    assert "split-brain: " in node.log()
     assert float(node.log().split("after_seconds=")[-1].split()[0]) < 15, "not by its time-out"

@@ -15,7 +15,7 @@ def test_a_service_runs_without_its_address_and_is_not_stopped_for_want_of_it(
     node.region.phase, node.region.reason = "moving", "early"
     node.start()
     assert node.act("start").returncode == 0
-    assert f"EC2 has yet to move {PUBLIC_IP} here" in node.log()
+    assert f"EC2 has not moved {PUBLIC_IP} here yet" in node.log()
     node.write_cluster(resource_state="Started")
     node.region.dead = ("events", "dynamodb", "url")  # nobody but the metadata service tells now
     reads = node.region.metadata_reads

@@ -67,7 +67,7 @@ def test_a_copy_gets_no_address_until_it_has_joined(place: Place) -> None:
     assert membership(place).unverified[instance] != "unnamed"
 
     def is_refused() -> bool:
-        return "never met a member" in cluster.run(copy, ["crm_mon", "-1"]).stdout
+        return "never joined the cluster" in cluster.run(copy, ["crm_mon", "-1"]).stdout
 
     for harm, node in (
         (cluster.power_off, active),

@@ -39,7 +39,7 @@ def test_a_start_is_granted_by_a_later_status_that_has_seen_the_claim() -> None:
         ({"status_at": 89.0}, "did not answer"),
         ({"words": {"eip": Word("starting", 90.0, claim=(2, 0))}}, "did not answer"),
         ({"publish_trouble": "dns: x"}, "granted"),
-        ({"status": status(ME, phase="moving")}, "EC2 has yet to move"),
+        ({"status": status(ME, phase="moving")}, "EC2 has not moved"),
         ({"status": status(None)}, "is on no node"),
         ({"status": status(PEER)}, "203.0.113.7 is on n2"),
     ],
@@ -121,10 +121,10 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
         (Reply("split", 1, 9), "refused", "split-brain"),
         (Reply("tag", 1, 9), "refused", "nofailover"),
         (Reply("paused", 2, 0), "refused", "paused"),
-        (Reply("asked", 1, 9), "waiting", "some seconds to report"),
+        (Reply("asked", 1, 9), "waiting", "a few more seconds to report"),
         pytest.param(Reply("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
         pytest.param(Reply("early", 1, 9), "waiting", "is on n2", id="without the grant"),
-        (Reply("of a later version", 1, 9), "waiting", "newer than this agent"),
+        (Reply("of a later version", 1, 9), "waiting", "requires a newer version"),
     ],
 )
 def test_a_start_obeys_the_answer_to_its_own_claim(answer: Reply, outcome: str, says: str) -> None:

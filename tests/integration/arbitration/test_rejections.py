@@ -111,7 +111,7 @@ def test_a_node_that_speaks_for_another_through_the_bus_is_rejected(calm: Cluste
     forged = replace(calm.claims("n1"), instance_id=calm.instance("n2"))
     event_id = calm.put(forged, Source=f"eip-arbiter.node/{calm.world.nodes['n1'].arn}")
     said = assert_rejected(calm.invocations.of_event(event_id)[0], "identity")
-    assert f"{calm.instance('n1')} speaks for {calm.instance('n2')}" in said
+    assert f"{calm.instance('n1')} sent a report for {calm.instance('n2')}" in said
 
 
 @pytest.mark.parametrize("old", [(2, 6), (2, 17), (1, 99)], ids="{0[0]}.{0[1]}".format)

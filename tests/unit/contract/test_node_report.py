@@ -100,7 +100,7 @@ def test_ec2_names_instance_and_state() -> None:
 def test_an_event_without_a_time_is_malformed(
     read: Callable[[Any], object], path: Path, time: Any
 ) -> None:
-    with pytest.raises(ReportRejected, match="the event tells no time") as caught:
+    with pytest.raises(ReportRejected, match="the event has no valid timestamp") as caught:
         read({**load(path), "time": time})
     assert caught.value.reason == "malformed"
 

@@ -1,6 +1,16 @@
-"""The wire contract between nodes and the control plane.
+"""The data formats that cluster nodes and the control plane exchange.
 
-Here lives what both sides must agree on: the node report, the envelope that proves who sent it,
-and the part of the state item that nodes may read. Standard library only and Python 3.9 upwards,
-since it is installed on cluster nodes. No AWS call, no clock, no decision belongs here.
+An agent on each Pacemaker node sends reports to the arbiter, a Lambda function that decides which
+node gets each floating IP. The arbiter stores its decisions in DynamoDB, where the agents read
+them. Both sides import this package:
+
+- `report`: the report that a node sends, and its parser.
+- `envelope`: the AWS events that carry a report and prove which instance sent it.
+- `state`: the part of a cluster's DynamoDB item that nodes read.
+- `reply`: the arbiter's reply to a node that wants to start a resource.
+- `vote`: the request and the reply for the arbiter's vote in Corosync.
+- `validation`: helpers that read untrusted JSON.
+
+The package is installed on cluster nodes, so it supports Python 3.9 and uses only the standard
+library. It does not call AWS, read a clock or make decisions.
 """

@@ -1,15 +1,19 @@
-"""The two envelopes of a node report: who sent it, as IAM lets it be said.
+"""Parsers for the Lambda events that carry a node report or an EC2 state change.
 
-By EventBridge: the node policy allows PutEvents only with `source` =
-`eip-arbiter.node/<its own instance ARN>`. By the function's URL: Lambda tells whose credentials
-signed the request, and EC2 gives those of an instance a session named after it. Either is the
-proof of identity, and the report must agree with it.
+A report names the instance that it describes, but a node could lie about that. The envelope, which
+is the AWS event around the report, proves which instance sent it. There are two transports:
+
+- EventBridge. The nodes' IAM policy allows `PutEvents` only if the event's `source` is
+  `eip-arbiter.node/<the caller's own instance ARN>`.
+- The Lambda function URL. Lambda passes the ARN of the role session that signed the request, and
+  EC2 names the session of an instance profile after the instance ID.
+
+A report is rejected unless it describes the instance that sent it.
 """
 
 from __future__ import annotations
 
 import base64
-import binascii
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -24,28 +28,38 @@ from eip_contract.validation import (
     parse_json_object,
 )
 
-_LAST_MS_OF_A_SECOND = 999
 SOURCE_PREFIX = "eip-arbiter.node/"
-_SOURCE = re.compile(
+"""The start of the EventBridge `source` of a node report. The instance ARN follows."""
+
+_SOURCE_PATTERN = re.compile(
     re.escape(SOURCE_PREFIX)
     + r"arn:(?P<partition>aws[a-z-]*):ec2:(?P<region>[a-z0-9-]{1,32}):(?P<account>[0-9]{12})"
     r":instance/(?P<instance>i-(?:[0-9a-f]{8}|[0-9a-f]{17}))\Z",
     re.ASCII,
 )
-_SESSION = re.compile(
+"""The complete EventBridge `source` of a node report."""
+
+_SESSION_ARN_PATTERN = re.compile(
     r"arn:aws[a-z-]*:sts::(?P<account>[0-9]{12}):assumed-role/[\w+=,.@-]{1,64}"
     r"/(?P<instance>i-(?:[0-9a-f]{8}|[0-9a-f]{17}))\Z",
     re.ASCII,
 )
+"""The ARN of a role session that is named after an EC2 instance."""
+
+_END_OF_SECOND_MS = 999
+"""EventBridge truncates times to seconds. Adding this offset gives the latest possible time."""
 
 
 @dataclass(frozen=True)
 class Envelope:
-    """A report together with the identity that IAM vouched for.
+    """A report whose sender IAM has authenticated.
 
-    `said_at_ms`: when AWS took it, in milliseconds since the epoch. Lambda tells its own time to a
-    millisecond. EventBridge tells seconds, of which this is the end; a sender may set another time,
-    which makes only its own word look older.
+    Attributes:
+        sent_at_ms: When AWS received the report, in milliseconds since the epoch. The function URL
+            gives the exact time. EventBridge gives whole seconds, so the end of that second is
+            used. A sender can override EventBridge's time, but can only make its own reports look
+            older by doing so.
+        report: The validated report.
     """
 
     sent_at_ms: int
@@ -53,110 +67,122 @@ class Envelope:
 
 
 def build_event_source(partition: str, region: str, account: str, instance_id: str) -> str:
-    """The only `source` with which this instance's role may publish."""
+    """Return the only EventBridge `source` that IAM allows this instance to use."""
     return f"{SOURCE_PREFIX}arn:{partition}:ec2:{region}:{account}:instance/{instance_id}"
 
 
 def parse_envelope(event: Any) -> Envelope:
-    """Reads an EventBridge event that carries a node report.
+    """Parse an EventBridge event that carries a node report.
 
     Raises:
-        ReportRejected: reason `identity` when the source is not an instance's or the body disagrees
-            with it, `malformed` or `schema_version` as `parse_report` says.
+        ReportRejected: The reason is `identity` if the source is not an instance in the event's
+            account or the report describes another instance. It is `malformed` or `schema_version`
+            if the event or the report is invalid.
     """
     if not isinstance(event, dict):
         raise ReportRejected("malformed", "the event is not a JSON object")
     if event.get("detail-type") != DETAIL_TYPE:
         raise ReportRejected("malformed", f"the event's detail-type is not {DETAIL_TYPE!r}")
     source = event.get("source")
-    match = _SOURCE.match(source) if isinstance(source, str) else None
+    match = _SOURCE_PATTERN.match(source) if isinstance(source, str) else None
     if match is None:
-        raise ReportRejected("identity", "the event's source does not name an EC2 instance")
+        raise ReportRejected("identity", "the event's source is not an EC2 instance")
     if event.get("account") != match["account"]:
-        raise ReportRejected("identity", "the event's source names an instance of another account")
-    report = _own_report(event.get("detail"), match["instance"])
-    return Envelope(sent_at_ms=_time_ms(event) + _LAST_MS_OF_A_SECOND, report=report)
+        raise ReportRejected("identity", "the event's source is an instance in another account")
+    report = _parse_report_from_sender(event.get("detail"), match["instance"])
+    return Envelope(sent_at_ms=_parse_event_time_ms(event) + _END_OF_SECOND_MS, report=report)
 
 
 def is_url_request(event: Any) -> bool:
-    """Whether an event came by the function's URL: nobody but Lambda writes this part of one."""
+    """Return True if the event is a request to the function URL.
+
+    A node cannot forge this, because it cannot add top-level keys to an EventBridge event.
+    """
     return isinstance(event, dict) and isinstance(event.get("requestContext"), dict)
 
 
 def parse_url_request(event: Mapping[str, Any], account: str) -> Envelope:
-    """Reads a request to the function's URL whose body is a node report.
+    """Parse a request to the function URL whose body is a node report.
 
     Args:
-        event: the request, in the format 2.0 of Lambda's payloads.
-        account: the function's own account.
+        event: The request, in Lambda's payload format version 2.0.
+        account: The ID of the AWS account in which the function runs.
 
     Raises:
-        ReportRejected: reason `identity` when the credentials are no instance's of this account or
-            the body disagrees with them, `malformed` or `schema_version` as `parse_report` says.
+        ReportRejected: The reason is `identity` if the signer is not an instance in this account
+            or the report describes another instance. It is `malformed` or `schema_version` if the
+            request or the report is invalid.
     """
-    context = event["requestContext"]
-    signer = context.get("authorizer")
-    signer = signer.get("iam") if isinstance(signer, dict) else None
-    arn = signer.get("userArn") if isinstance(signer, dict) else None
-    match = _SESSION.match(arn) if isinstance(arn, str) else None
+    request_context = event["requestContext"]
+    authorizer = request_context.get("authorizer")
+    signer = authorizer.get("iam") if isinstance(authorizer, dict) else None
+    signer_arn = signer.get("userArn") if isinstance(signer, dict) else None
+    match = _SESSION_ARN_PATTERN.match(signer_arn) if isinstance(signer_arn, str) else None
     if match is None:
-        raise ReportRejected("identity", "the request is not signed as an EC2 instance")
+        raise ReportRejected("identity", "the request was not signed by an EC2 instance")
     if match["account"] != account:
-        raise ReportRejected("identity", "the request comes from an instance of another account")
-    at_ms = context.get("timeEpoch")
-    if not isinstance(at_ms, int) or not 0 <= at_ms <= MAX_COUNTER:
-        raise ReportRejected("malformed", "the request tells no time")
-    return Envelope(sent_at_ms=at_ms, report=_own_report(_body(event), match["instance"]))
-
-
-def _own_report(detail: Any, instance_id: str) -> NodeReport:
-    """A report of the instance itself.
-
-    Raises:
-        ReportRejected: reason `identity` for somebody else's, else as `parse_report` says.
-    """
-    report = parse_report(detail)
-    if report.instance_id != instance_id:
-        raise ReportRejected(
-            "identity", f"{instance_id} speaks for {report.instance_id}, not for itself"
-        )
-    return report
-
-
-def _body(event: Mapping[str, Any]) -> dict[str, Any]:
-    """The object in a request's body, which Lambda may have encoded."""
-    body = event.get("body")
-    try:
-        if event.get("isBase64Encoded") and isinstance(body, str):
-            body = base64.b64decode(body, validate=True)
-        return parse_json_object(body if isinstance(body, (str, bytes)) else "")
-    except (ValueError, binascii.Error) as error:
-        raise ReportRejected("malformed", f"the request has no report: {error}"[:200]) from None
+        raise ReportRejected("identity", "the request comes from an instance in another account")
+    sent_at_ms = request_context.get("timeEpoch")
+    if not isinstance(sent_at_ms, int) or not 0 <= sent_at_ms <= MAX_COUNTER:
+        raise ReportRejected("malformed", "the request has no valid timestamp")
+    return Envelope(sent_at_ms, _parse_report_from_sender(_parse_body(event), match["instance"]))
 
 
 def parse_instance_state(event: Any) -> tuple[str, str, int]:
-    """Reads EC2's own "EC2 Instance State-change Notification".
+    """Parse an "EC2 Instance State-change Notification" event.
 
     Returns:
-        The instance id, its state, and when EC2 said so, in milliseconds since the epoch.
+        The instance ID, the new state (such as `"stopping"`), and the time of the event in
+        milliseconds since the epoch.
 
     Raises:
-        ReportRejected: reason `malformed`.
+        ReportRejected: The event is invalid. The reason is `malformed`.
     """
     detail = event.get("detail")
     instance_id = detail.get("instance-id") if isinstance(detail, dict) else None
     state = detail.get("state") if isinstance(detail, dict) else None
     if not isinstance(instance_id, str) or not INSTANCE_ID_PATTERN.match(instance_id):
-        raise ReportRejected("malformed", "the EC2 event names no instance")
+        raise ReportRejected("malformed", "the EC2 event has no valid instance ID")
     if not isinstance(state, str) or not TEXT_PATTERN.match(state):
-        raise ReportRejected("malformed", "the EC2 event names no state")
-    return instance_id, state, _time_ms(event)
+        raise ReportRejected("malformed", "the EC2 event has no valid state")
+    return instance_id, state, _parse_event_time_ms(event)
 
 
-def _time_ms(event: Mapping[str, Any]) -> int:
-    """The event's time, of whole seconds, as milliseconds since the epoch."""
+def _parse_report_from_sender(detail: Any, sender_id: str) -> NodeReport:
+    """Parse a report, and check that it describes the EC2 instance that sent it.
+
+    Raises:
+        ReportRejected: The report is invalid or describes an instance other than `sender_id`.
+    """
+    report = parse_report(detail)
+    if report.instance_id != sender_id:
+        raise ReportRejected("identity", f"{sender_id} sent a report for {report.instance_id}")
+    return report
+
+
+def _parse_body(event: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the JSON object in the body of a function URL request, decoding Base64 if needed.
+
+    Raises:
+        ReportRejected: The body is missing or is not a JSON object.
+    """
+    body = event.get("body")
     try:
-        at = datetime.strptime(str(event.get("time")), "%Y-%m-%dT%H:%M:%S%z")
+        if event.get("isBase64Encoded") and isinstance(body, str):
+            body = base64.b64decode(body, validate=True)
+        return parse_json_object(body if isinstance(body, (str, bytes)) else "")
+    except ValueError as error:  # This includes `binascii.Error` for invalid Base64.
+        raise ReportRejected("malformed", f"invalid request body: {error}"[:200]) from None
+
+
+def _parse_event_time_ms(event: Mapping[str, Any]) -> int:
+    """Return the `time` of an EventBridge event, in milliseconds since the epoch.
+
+    Raises:
+        ReportRejected: The time is missing or invalid.
+    """
+    try:
+        event_time = datetime.strptime(str(event.get("time")), "%Y-%m-%dT%H:%M:%S%z")
     except ValueError:
-        raise ReportRejected("malformed", "the event tells no time") from None
-    return int(at.timestamp() * 1000)
+        raise ReportRejected("malformed", "the event has no valid timestamp") from None
+    return int(event_time.timestamp() * 1000)

@@ -1,68 +1,81 @@
-"""The arbiter's answer to a node that asks for an address: yours, wait or no, and why.
+"""The arbiter's reply to a node that claims a floating IP.
 
-The state item has only the reason, since it must stay small. The sentence is made where it is read.
+A node claims a floating IP when Pacemaker starts the IP's resource there. The start operation then
+waits for the arbiter (the Lambda function that assigns the IPs) to accept or refuse the claim. To
+grant an IP is to assign it to a node, and that node is the holder.
+
+A node's reports are ordered by `(incarnation, seq)`. The incarnation increases whenever the node's
+agent restarts, and `seq` counts the reports within one incarnation.
+
+The cluster's DynamoDB item must stay small, so it stores only a short reason code for each reply.
+The agent looks up the verdict and the message in `REASONS`.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+# Verdicts: the start may succeed, must keep waiting, or must fail.
 ACCEPT, WAIT, REFUSE = "yours", "wait", "no"
 
-ASSOCIATED, START_EARLY, MOVING, UNDECIDED, CHALLENGE_OPEN, UNBLOCKED = (
-    "held",
-    "early",
-    "moving",
-    "open",
-    "asked",
-    "free",
-)
-SPLIT_BRAIN, PARTITIONED, PAUSED, NOFAILOVER, UNUSABLE_INTERFACE, EC2_DENIED = (
-    "split",
-    "partition",
-    "paused",
-    "tag",
-    "place",
-    "ec2",
-)
+# Reason codes. The message in `REASONS` explains each code.
+ASSOCIATED = "held"
+START_EARLY = "early"
+MOVING = "moving"
+UNDECIDED = "open"
+CHALLENGE_OPEN = "asked"
+UNBLOCKED = "free"
+SPLIT_BRAIN = "split"
+PARTITIONED = "partition"
+PAUSED = "paused"
 UNVERIFIED = "unverified"
+NOFAILOVER = "tag"
+UNUSABLE_INTERFACE = "place"
+EC2_DENIED = "ec2"
 IN_USE_ELSEWHERE = "foreign"
 
 REASONS = {
     ASSOCIATED: (ACCEPT, "granted to this node"),
-    START_EARLY: (ACCEPT, "granted to this node; EC2 has yet to move {ip} here"),
-    MOVING: (WAIT, "EC2 has yet to move {ip} here"),
+    START_EARLY: (ACCEPT, "granted to this node, but EC2 has not moved {ip} here yet"),
+    MOVING: (WAIT, "EC2 has not moved {ip} here yet"),
     UNDECIDED: (WAIT, "{ip} is on {holder}"),
-    CHALLENGE_OPEN: (WAIT, "{ip} is on {holder}, which has some seconds to report"),
-    UNBLOCKED: (WAIT, "nothing keeps {ip} from this node any more"),
-    SPLIT_BRAIN: (REFUSE, "{ip} is on {holder}, which still reports: this is a split-brain"),
-    PARTITIONED: (REFUSE, "{holder} serves with {ip}, and this node cannot reach it"),
-    PAUSED: (REFUSE, "the cluster is paused, so {ip} stays with {holder}; see eip-arbiter resume"),
+    CHALLENGE_OPEN: (WAIT, "{ip} is on {holder}, which has a few more seconds to report"),
+    UNBLOCKED: (WAIT, "this node is no longer blocked from taking {ip}"),
+    SPLIT_BRAIN: (REFUSE, "split-brain: {ip} is on {holder}, which is still reporting"),
+    PARTITIONED: (REFUSE, "{ip} is active on {holder}, which this node cannot reach"),
+    PAUSED: (REFUSE, "the cluster is paused, so {ip} stays on {holder}; see eip-arbiter resume"),
     UNVERIFIED: (
         REFUSE,
-        "this instance has never met a member of the cluster; see eip-arbiter doctor",
+        "this instance never joined the cluster in Corosync; see eip-arbiter doctor",
     ),
     NOFAILOVER: (REFUSE, "this instance is tagged eip-arbiter:nofailover"),
-    UNUSABLE_INTERFACE: (
-        REFUSE,
-        "this instance's network interface cannot take {ip}; see eip-agent doctor",
-    ),
+    UNUSABLE_INTERFACE: (REFUSE, "the network interface cannot accept {ip}; see eip-agent doctor"),
     EC2_DENIED: (REFUSE, "EC2 refuses to move {ip} to this instance; see eip-arbiter doctor"),
     IN_USE_ELSEWHERE: (
         REFUSE,
-        "{ip} is in use outside this cluster; eip-arbiter failover --force takes it",
+        "{ip} is in use outside this cluster; override with eip-arbiter failover --force",
     ),
 }
-"""The verdict and the sentence of each reason. Pacemaker keeps some 120 characters of a sentence.
+"""The verdict and the message template for each reason code.
 
-`HELD`, `MOVING` and `OPEN` are never written: the grant itself says them.
+Pacemaker shows the message as the exit reason of a failed start, and truncates it to about 120
+characters. The arbiter never stores `ASSOCIATED`, `MOVING` or `UNDECIDED`, because the agent can
+derive them from the IP's holder and the progress of the move.
 """
 
-_NEWER = (WAIT, "the arbiter's answer is newer than this agent")
+_UNKNOWN_REASON = (WAIT, "the arbiter's reply requires a newer version of eip-agent")
+"""The verdict and the message for a reason code that a later release added."""
 
 
 class Reply(NamedTuple):
-    """One answer, the report that it was first given to, and when: the arbiter's milliseconds."""
+    """The arbiter's reply to one node's claim.
+
+    Attributes:
+        reason: A key of `REASONS`, or a code that a later release added.
+        incarnation: The incarnation of the report that first received this reply.
+        seq: The sequence number of that report.
+        at_ms: When the arbiter first gave this reply, in milliseconds since the epoch.
+    """
 
     reason: str
     incarnation: int = 0
@@ -71,18 +84,22 @@ class Reply(NamedTuple):
 
     @property
     def verdict(self) -> str:
-        """`YOURS`, `WAIT` or `NO`."""
-        return REASONS.get(self.reason, _NEWER)[0]
+        """Return `ACCEPT`, `WAIT` or `REFUSE`."""
+        return REASONS.get(self.reason, _UNKNOWN_REASON)[0]
 
     @property
     def is_split_brain(self) -> bool:
-        """Whether the node claimed an address whose holder answers."""
+        """Return True if the node claimed an IP whose holder still reports that it is active."""
         return self.reason in (CHALLENGE_OPEN, SPLIT_BRAIN)
 
     def is_for_claim(self, claim: tuple[int, int]) -> bool:
-        """Whether it answers the claim whose first report was this `(incarnation, seq)`."""
+        """Return True if this reply is for the given claim and not for an earlier claim.
+
+        Args:
+            claim: The `(incarnation, seq)` of the first report that contained the claim.
+        """
         return (self.incarnation, self.seq) >= claim
 
     def format_message(self, ip: str, holder: str) -> str:
-        """The reason in words."""
-        return REASONS.get(self.reason, _NEWER)[1].format(ip=ip, holder=holder)
+        """Return the message for operators, given the floating IP and its holder's node name."""
+        return REASONS.get(self.reason, _UNKNOWN_REASON)[1].format(ip=ip, holder=holder)

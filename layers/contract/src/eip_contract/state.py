@@ -1,8 +1,18 @@
-"""The state item of a cluster as it lies in the table, as far as nodes may read it.
+"""The keys of a cluster's state item in DynamoDB, and the parser that nodes use to read the item.
 
-The control plane writes the item (only its DynamoDB store knows all of it); a node reads the item
-with one GetItem to learn who holds its addresses. Keys are short since a two-node item has to stay
-below 1 KB, one write unit.
+The arbiter (the Lambda function that assigns floating IPs) stores each cluster in one item. A
+node's agent reads that item with one `GetItem` call to learn which node has each IP. This module
+covers only the attributes that agents need; `eip_arbiter.aws.codec` defines the rest. The keys are
+short so that the item of a two-node cluster stays below 1 KB, which is one write unit.
+
+Terms:
+
+- A node *claims* a floating IP when Pacemaker starts or runs the IP's resource on that node.
+- The arbiter *grants* the IP to one node, the *holder*. Each grant increments the IP's *term*.
+- A node's reports are ordered by `(incarnation, seq)`. The *incarnation* increases whenever the
+  agent restarts, and `seq` counts the reports within one incarnation.
+- An *overlay IP* is a floating IP that is moved by changing VPC routes, unlike an Elastic IP.
+- A *failover request* is an operator's request to move an IP to a particular node.
 """
 
 from __future__ import annotations
@@ -11,83 +21,98 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from eip_contract import reply as reasons
+from eip_contract import reply
 from eip_contract.reply import Reply
 from eip_contract.validation import MAX_COUNTER
 from eip_contract.vote import Vote
 
 STATE_SORT_KEY = "state"
+"""The sort key of the state item."""
 CHECK_SORT_KEY, FINDINGS = "watch", "found"
-"""The item of the per-minute check, and its JSON text; `alerts` has the problems."""
+"""The sort key of the item with the results of the per-minute health check, and the attribute that
+holds those results as JSON text. The `alerts` key in that JSON has the cluster's problems."""
 
-# Top level of the item.
+# Top-level keys of the state item. `ClusterStatus` describes the values.
 VERSION = "v"
 NODES = "m"
 REPORTS = "r"
 ADDRESSES = "a"
 PAUSED_UNTIL, VOTES = "pu", "vo"
 TABLE_ID = "id"
-"""Made once with the item: terms are compared only under one id, since a new table begins anew."""
-
+"""A random ID that is generated once for the item. Terms start over in a new table, so two terms
+can be compared only if this ID is the same."""
 TOMBSTONES = "fo"
-"""The newest report of nodes that were forgotten, by their ids; not there before the first one."""
+"""The last report numbers of removed nodes, by instance ID. Absent until a node is removed."""
 
-# Of a registered node.
+# Keys of an entry in `NODES`, which has the EC2 data of each instance. See `NodeStatus`.
 INTERFACE = "e"
 PRIVATE_IPS = "ip"
 OWN_ELASTIC_IPS = "o"
-"""By private address, the Elastic IPs of the instance that are none of the cluster's."""
-
 TAG_ERRORS = "wt"
-"""Which tags of the instance cannot be taken as they are, in words; not there without any."""
-
+"""Absent if all of the instance's tags are valid."""
 SOURCE_DEST_CHECK_OFF = "ta"
-"""True where packets for other addresses than its own reach the instance as well; only said in a
-cluster that has such an address."""
-
+"""Stored only if the cluster has an overlay IP."""
 NOFAILOVER = "x"
-"""True where the instance is tagged so; not there elsewhere."""
+"""Absent unless the instance has the `eip-arbiter:nofailover` tag."""
 
-# Of a report's record.
+# Keys of an entry in `REPORTS`, which has the newest report of each instance.
 INCARNATION = "i"
 SEQ = "s"
 DELAY = "l"
+"""How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME, BALLOT = "n", "b"
 
-# Of an address.
+# Keys of an entry in `ADDRESSES`, which has the floating IP of each resource. See `AddressStatus`.
 ALLOCATION = "al"
 HOLDER = "h"
 TERM = "t"
 PHASE = "p"
 IP = "pub"
 PRIVATE_IP_INDEX = "i"
-NO_PRIVATE_IP = -1
-"""The index of an address that belongs to no private address: no metadata service tells of it."""
-
 KIND = "kd"
-"""How AWS has the address; not there of an Elastic IP."""
-
+"""The kind of floating IP. Absent for an Elastic IP."""
 TARGET_STOPPED = "ts"
-"""True if the target of an unfinished move was last known not to run the service."""
-
 REQUEST = "o"
 REPLIES = "an"
-"""By instance id, the fields of an `Answer`; not there while nobody asks."""
+"""The fields of each `Reply` as a list, by instance ID. Absent if there are no replies."""
 
-# Of an order.
+# Keys of the failover request in `REQUEST`.
 REQUEST_ID = "id"
 REQUEST_TARGET = "to"
 REQUEST_UNTIL = "u"
 REQUEST_FORCE = "f"
 
 SETTLED, MOVING = "settled", "moving"
+"""The values of `PHASE`. An IP is `MOVING` from the grant until EC2 confirms the move."""
+
+NO_PRIVATE_IP = -1
+"""The `PRIVATE_IP_INDEX` of an overlay IP, which is not associated with any private IP."""
+
 MAX_DELAY_MS = 5_000
-"""A report that came later than this says nothing of whether its node speaks now."""
+"""The longest delivery delay at which a report still proves that its node is alive."""
 
 
 @dataclass(frozen=True)
 class AddressStatus:
-    """One address as a node needs to know it; instance ids, or None where nobody is."""
+    """One floating IP in the state item.
+
+    Attributes:
+        resource: The name of the IP's Pacemaker resource.
+        ip: The Elastic IP, or the route destination of an overlay IP.
+        holder: The ID of the instance that has been granted the IP, or None.
+        term: The number of the current grant.
+        phase: `MOVING` while the IP is being moved to the holder, and otherwise `SETTLED`.
+        request_id: The ID of the pending failover request, or None.
+        request_target: The ID of the instance to which that request moves the IP, or None.
+        request_until_ms: When that request expires, in milliseconds since the epoch, or 0.
+        request_force: Whether the operator made the request with `--force`.
+        private_ip_index: Which of the holder's private IPs the Elastic IP is associated with, where
+            0 is the primary IP. It is `NO_PRIVATE_IP` for an overlay IP.
+        allocation_id: The Elastic IP's allocation ID, or an ID for an overlay IP's routes.
+        replies: The arbiter's replies to the nodes that claim the IP, by instance ID.
+        target_stopped: The move is unfinished, and its target was last known not to run the
+            resource.
+    """
 
     resource: str
     ip: str
@@ -100,18 +125,17 @@ class AddressStatus:
     request_force: bool = False
     private_ip_index: int = 0
     allocation_id: str = ""
-
     replies: Mapping[str, Reply] = field(default_factory=dict)
     target_stopped: bool = False
 
     @property
     def is_contested(self) -> bool:
-        """Whether another node claimed it, so that the holder has to go on answering."""
-        return any(answer.is_split_brain for answer in self.replies.values())
+        """Return True if another node claims the IP, so the holder must keep reporting quickly."""
+        return any(node_reply.is_split_brain for node_reply in self.replies.values())
 
     @property
     def metadata_ip(self) -> str:
-        """The address as the holder's metadata service shows it, "" for one that it never shows."""
+        """Return the IP to expect in the holder's instance metadata, or "" for an overlay IP."""
         return "" if self.private_ip_index == NO_PRIVATE_IP else self.ip
 
 
@@ -125,16 +149,17 @@ class NodeStatus(NamedTuple):
         last_report: The `(incarnation, seq)` of the newest report that the arbiter has accepted,
             or None. A reader that sees this value advance knows that the node is still reporting.
         is_late: That report was delivered too late to prove that the node is alive now.
-        is_voter: The arbiter knows that the node uses the quorum device.
+        is_voter: The node has reported that it uses the arbiter as its Corosync quorum device.
         interface_id: The network interface that receives floating IPs.
         private_ips: The private IPs of that interface, primary first; None if the instance is
             not registered.
         own_elastic_ips: The instance's Elastic IPs that do not belong to the cluster, by private
             IP.
-        endangered_ip: The own Elastic IP that a move to this node would disassociate, if any.
+        endangered_ip: The entry of `own_elastic_ips` that EC2 would disassociate if a floating IP
+            moved to this node, or "". EC2 allows only one Elastic IP per private IP.
         tag_errors: A message that lists the instance's invalid tags, if any.
         nofailover: The instance is tagged so that automatic failover skips it.
-        source_dest_check_off: The instance also receives packets for IPs that are not its own.
+        source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
     """
 
     name: str = ""
@@ -162,8 +187,9 @@ class ClusterStatus:
         version: The version of the state item.
         addresses: The floating IPs, by resource name.
         nodes: The nodes that are registered or have a report, by instance ID.
-        paused_until_ms: When the pause ends; 0 if the cluster is not paused.
-        table_id: The ID under which terms are comparable; see `TABLE_ID`.
+        paused_until_ms: When automatic failover resumes, in milliseconds since the epoch; 0 if no
+            pause is set.
+        table_id: A random ID that changes if the item is created again, which resets the terms.
         tombstones: The last `(incarnation, seq)` of each removed node, by instance ID.
         votes: The quorum device's replies, by instance ID.
         item: The state item that these values were read from, in DynamoDB's JSON.
@@ -183,27 +209,36 @@ class ClusterStatus:
         return self.nodes.get(instance_id or "", UNKNOWN_NODE)
 
     def get_reply(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Reply | None:
-        """The answer to the claim that began with this `(incarnation, seq)`; None if it is unheard.
+        """Return the arbiter's reply to a claim, or None if the arbiter has not seen the claim yet.
 
-        What was said to an earlier claim, even a grant, says nothing about this one.
+        A reply to an earlier claim does not count, even if the arbiter accepted that claim.
+
+        Args:
+            instance_id: The instance that claims the IP.
+            resource: The name of the IP's Pacemaker resource. The result is None if it is unknown.
+            claim: The `(incarnation, seq)` of the first report that contained the claim.
         """
-        address, heard = self.addresses.get(resource), self.node(instance_id).last_report
-        if address is None or heard is None or heard < claim:
+        address = self.addresses.get(resource)
+        last_report = self.node(instance_id).last_report
+        if address is None or last_report is None or last_report < claim:
             return None
-        written, is_holder = address.replies.get(instance_id), address.holder == instance_id
+        is_holder = address.holder == instance_id
         if is_holder and address.phase == SETTLED:
-            return Reply(reasons.ASSOCIATED)
-        if (
-            written
-            and written.is_for_claim(claim)
-            and (is_holder or written.verdict != reasons.ACCEPT)
-        ):
-            return written
-        return Reply(reasons.MOVING if is_holder else reasons.UNDECIDED)
+            return Reply(reply.ASSOCIATED)
+        stored = address.replies.get(instance_id)
+        # An acceptance is valid only while the node is still the holder.
+        if stored and stored.is_for_claim(claim) and (is_holder or stored.verdict != reply.ACCEPT):
+            return stored
+        return Reply(reply.MOVING if is_holder else reply.UNDECIDED)
 
     def interface_problem(self, instance_id: str, resource: str) -> str:
-        """Why the address cannot come to the instance, as EC2 described that last; "" if it can."""
-        address, node = self.addresses.get(resource), self.node(instance_id)
+        """Return why the instance's network interface cannot accept the resource's floating IP.
+
+        The result is a phrase that follows the node's name. It is "" if the interface can accept
+        the IP according to the stored EC2 data, or if the instance or the resource is unknown.
+        """
+        address = self.addresses.get(resource)
+        node = self.node(instance_id)
         if address is None or node.private_ips is None:
             return ""
         if address.private_ip_index == NO_PRIVATE_IP:
@@ -214,20 +249,20 @@ class ClusterStatus:
 
 
 def cluster_partition_key(cluster_id: str) -> str:
-    """The partition key of everything that belongs to a cluster."""
+    """Return the partition key of all items that belong to a cluster."""
     return f"cluster#{cluster_id}"
 
 
 def instance_partition_key(instance_id: str) -> str:
-    """The partition key of the pointer from an instance to its cluster."""
+    """Return the partition key of the item that maps an instance to its cluster."""
     return f"instance#{instance_id}"
 
 
 def to_attribute(value: Any) -> dict[str, Any]:
-    """A plain value as DynamoDB's JSON.
+    """Convert a Python value to a DynamoDB attribute value, such as `5` to `{"N": "5"}`.
 
     Raises:
-        TypeError: for a value that the item never holds.
+        TypeError: The state item does not use values of this type.
     """
     if value is None:
         return {"NULL": True}
@@ -241,20 +276,21 @@ def to_attribute(value: Any) -> dict[str, Any]:
         return {"L": [to_attribute(entry) for entry in value]}
     if isinstance(value, Mapping):
         return {"M": {key: to_attribute(entry) for key, entry in value.items()}}
-    raise TypeError(f"{type(value).__name__} has no place in the state item")
+    raise TypeError(f"{type(value).__name__} is not supported in the state item")
 
 
 def from_attribute(attribute: Mapping[str, Any]) -> Any:
-    """The plain value of DynamoDB's JSON; numbers are whole.
+    """Convert a DynamoDB attribute value to a Python value, such as `{"N": "5"}` to `5`.
 
     Raises:
-        ValueError: for a type that the item never holds.
+        ValueError: The state item does not use this attribute type, or a number is not an integer
+            within the supported range.
     """
     ((kind, value),) = attribute.items()
     if kind == "N":
         number = int(value)
         if abs(number) > MAX_COUNTER:
-            raise ValueError(f"{value!a:.40} is more than the item ever counts to")
+            raise ValueError(f"{value!a:.40} is out of range for the state item")
         return number
     if kind in ("S", "BOOL"):
         return value
@@ -264,97 +300,119 @@ def from_attribute(attribute: Mapping[str, Any]) -> Any:
         return [from_attribute(entry) for entry in value]
     if kind == "M":
         return {key: from_attribute(entry) for key, entry in value.items()}
-    raise ValueError(f"attribute type {kind} has no place in the state item")
+    raise ValueError(f"attribute type {kind} is not supported in the state item")
 
 
 def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
-    """Reads what a node may know from the item in DynamoDB's JSON.
+    """Parse a state item in DynamoDB's JSON format, as `GetItem` returns it.
 
     Raises:
-        KeyError, ValueError: when the item is not a state item of this version.
-        TypeError, AttributeError: when some part of it is of another kind than it has to be.
+        KeyError, ValueError: The item is not a state item that this version can read.
+        TypeError, AttributeError: An attribute has the wrong type.
     """
-    plain = {key: from_attribute(value) for key, value in item.items()}
-    return replace(read_plain_status(plain), item=item)
+    plain_item = {key: from_attribute(value) for key, value in item.items()}
+    return replace(read_plain_status(plain_item), item=item)
 
 
-def read_plain_status(plain: Mapping[str, Any]) -> ClusterStatus:
-    """As `read_status`, from an item of plain values."""
-    addresses = {name: _address(name, raw) for name, raw in plain[ADDRESSES].items()}
-    indexes = {address.private_ip_index for address in addresses.values()}
-    nodes = {i: _read_node(raw, indexes) for i, raw in plain.get(NODES, {}).items()}
-    for instance_id, record in plain[REPORTS].items():
+def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
+    """Parse a state item whose attributes are already converted to Python values.
+
+    This raises the same errors as `read_status`.
+    """
+    addresses = {name: _read_address(name, record) for name, record in item[ADDRESSES].items()}
+    used_indexes = {address.private_ip_index for address in addresses.values()}
+    nodes = {
+        instance_id: _read_node(record, used_indexes)
+        for instance_id, record in item.get(NODES, {}).items()
+    }
+    for instance_id, record in item[REPORTS].items():
         nodes[instance_id] = nodes.get(instance_id, UNKNOWN_NODE)._replace(
-            name=_text(record[NODE_NAME]),
-            last_report=_order(record),
+            name=_require_str(record[NODE_NAME]),
+            last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
             is_voter=BALLOT in record and bool(addresses),
         )
+    tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(
-        version=_number(plain[VERSION]),
+        version=_require_int(item[VERSION]),
         addresses=addresses,
         nodes=nodes,
-        paused_until_ms=_number(plain.get(PAUSED_UNTIL, 0)),
-        table_id=_text(plain.get(TABLE_ID, "")),
-        tombstones={i: _order(raw) for i, raw in plain.get(TOMBSTONES, {}).items()},
+        paused_until_ms=_require_int(item.get(PAUSED_UNTIL, 0)),
+        table_id=_require_str(item.get(TABLE_ID, "")),
+        tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
+        # A later release may append values to a stored vote, so only the known values are read.
         votes={
-            i: Vote(_text(v[0]), *map(_number, v[1:4])) for i, v in plain.get(VOTES, {}).items()
+            instance_id: Vote(_require_str(values[0]), *map(_require_int, values[1:4]))
+            for instance_id, values in item.get(VOTES, {}).items()
         },
     )
 
 
-def _number(value: Any) -> int:
-    if not isinstance(value, int):
-        raise TypeError(f"{value!a:.40} is no number")
-    return value
-
-
-def _text(value: Any) -> str:
-    if not isinstance(value, str):
-        raise TypeError(f"{value!a:.40} is no text")
-    return value
-
-
-def _text_or_none(value: Any) -> str | None:
-    return None if value is None else _text(value)
-
-
-def _order(record: Mapping[str, Any]) -> tuple[int, int]:
-    return _number(record[INCARNATION]), _number(record[SEQ])
-
-
-def _read_node(raw: Mapping[str, Any], indexes: set[int]) -> NodeStatus:
-    """Read a registered node. `indexes` selects the private IPs that receive floating IPs."""
-    own, private_ips = raw.get(OWN_ELASTIC_IPS, {}), tuple(raw[PRIVATE_IPS])
-    endangered = [own[ip] for i, ip in enumerate(private_ips) if i in indexes and own.get(ip)]
-    return NodeStatus(
-        interface_id=_text(raw.get(INTERFACE, "")),
-        private_ips=private_ips,
-        own_elastic_ips=dict(own),
-        endangered_ip=endangered[-1] if endangered else "",
-        tag_errors=_text(raw.get(TAG_ERRORS, "")),
-        nofailover=bool(raw.get(NOFAILOVER)),
-        source_dest_check_off=bool(raw.get(SOURCE_DEST_CHECK_OFF)),
-    )
-
-
-def _address(resource: str, raw: Mapping[str, Any]) -> AddressStatus:
-    order = raw.get(REQUEST) or {}
+def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
+    """Parse the entry of `ADDRESSES` that belongs to a Pacemaker resource."""
+    request = record.get(REQUEST) or {}
     return AddressStatus(
         resource=resource,
-        ip=_text(raw[IP]),
-        holder=_text_or_none(raw.get(HOLDER)),
-        term=_number(raw[TERM]),
-        phase=_text(raw[PHASE]),
-        request_id=_text_or_none(order.get(REQUEST_ID)),
-        request_target=_text_or_none(order.get(REQUEST_TARGET)),
-        request_until_ms=_number(order.get(REQUEST_UNTIL, 0)),
-        request_force=bool(order.get(REQUEST_FORCE, False)),
-        private_ip_index=_number(raw.get(PRIVATE_IP_INDEX, 0)),
-        allocation_id=_text(raw.get(ALLOCATION, "")),
-        target_stopped=bool(raw.get(TARGET_STOPPED, False)),
+        ip=_require_str(record[IP]),
+        holder=_require_optional_str(record.get(HOLDER)),
+        term=_require_int(record[TERM]),
+        phase=_require_str(record[PHASE]),
+        request_id=_require_optional_str(request.get(REQUEST_ID)),
+        request_target=_require_optional_str(request.get(REQUEST_TARGET)),
+        request_until_ms=_require_int(request.get(REQUEST_UNTIL, 0)),
+        request_force=bool(request.get(REQUEST_FORCE, False)),
+        private_ip_index=_require_int(record.get(PRIVATE_IP_INDEX, 0)),
+        allocation_id=_require_str(record.get(ALLOCATION, "")),
+        target_stopped=bool(record.get(TARGET_STOPPED, False)),
+        # A later release may append values to a stored reply, so only the known values are read.
         replies={
-            instance: Reply(_text(reason), *map(_number, numbers[:3]))
-            for instance, (reason, *numbers) in raw.get(REPLIES, {}).items()
+            instance_id: Reply(_require_str(reason), *map(_require_int, numbers[:3]))
+            for instance_id, (reason, *numbers) in record.get(REPLIES, {}).items()
         },
     )
+
+
+def _read_node(record: Mapping[str, Any], used_indexes: set[int]) -> NodeStatus:
+    """Parse an entry of `NODES`. The caller adds the fields that come from the node's report.
+
+    Args:
+        record: The stored EC2 data of the instance.
+        used_indexes: The `private_ip_index` of each of the cluster's floating IPs.
+    """
+    elastic_ips = record.get(OWN_ELASTIC_IPS, {})
+    private_ips = tuple(record[PRIVATE_IPS])
+    used_private_ips = (ip for index, ip in enumerate(private_ips) if index in used_indexes)
+    endangered_ips = [elastic_ips[ip] for ip in used_private_ips if elastic_ips.get(ip)]
+    return NodeStatus(
+        interface_id=_require_str(record.get(INTERFACE, "")),
+        private_ips=private_ips,
+        own_elastic_ips=dict(elastic_ips),
+        endangered_ip=endangered_ips[-1] if endangered_ips else "",
+        tag_errors=_require_str(record.get(TAG_ERRORS, "")),
+        nofailover=bool(record.get(NOFAILOVER)),
+        source_dest_check_off=bool(record.get(SOURCE_DEST_CHECK_OFF)),
+    )
+
+
+def _read_report_number(record: Mapping[str, Any]) -> tuple[int, int]:
+    """Return the `(incarnation, seq)` of an entry of `REPORTS` or `TOMBSTONES`."""
+    return _require_int(record[INCARNATION]), _require_int(record[SEQ])
+
+
+def _require_int(value: Any) -> int:
+    """Return the value if it is an integer, and otherwise raise `TypeError`."""
+    if not isinstance(value, int):
+        raise TypeError(f"{value!a:.40} is not an integer")
+    return value
+
+
+def _require_str(value: Any) -> str:
+    """Return the value if it is a string, and otherwise raise `TypeError`."""
+    if not isinstance(value, str):
+        raise TypeError(f"{value!a:.40} is not a string")
+    return value
+
+
+def _require_optional_str(value: Any) -> str | None:
+    """Return the value if it is a string or None, and otherwise raise `TypeError`."""
+    return None if value is None else _require_str(value)
