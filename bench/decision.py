@@ -85,7 +85,9 @@ def failover() -> Callable[[], object]:
 
 def dropped() -> Callable[[], object]:
     """One more report of a node that floods the arbiter."""
-    intake = ReportLimiter(clock=lambda: builders.NOW, tell=lambda _reason, _sentence: None)
+    intake = ReportLimiter(
+        clock=lambda: builders.NOW, log_rejection=lambda _reason, _sentence: None
+    )
     event = event_of(builders.node_report(1, state="started"))
 
     def drop() -> bool:

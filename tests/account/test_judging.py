@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
 from eip_agent.settings import Settings, load_settings
-from eip_arbiter.arbitration.mover import TOLD_MS
+from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS
 from eip_arbiter.decision.models import Policy
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
@@ -271,7 +271,7 @@ def test_the_defaults_are_the_products() -> None:
     assert f"{judge.GAP_SECONDS:.0f} s" in QUESTIONS["order_client"].expects
     assert Settings().metadata_lag_seconds == advice.METADATA_LAG_SECONDS
     assert judge.MOVED_SECONDS * 1000 == DESCRIBE_LAG_MS
-    assert judge.TOLD_SECONDS * 1000 == TOLD_MS
+    assert judge.TOLD_SECONDS * 1000 == TRUST_DESCRIBE_AFTER_MS
     assert f"{judge.TOLD_SECONDS} s" in QUESTIONS["describe_routes"].expects
     assert f"{judge.FOLLOWED_SECONDS:.0f} s" in QUESTIONS["packets"].expects
     assert Pace().went == judge.BACK_SECONDS, "so long it is waited for"

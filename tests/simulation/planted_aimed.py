@@ -26,7 +26,7 @@ from simulation.mutant import Patch, cached, mutant
 @mutant
 def any_counter_is_taken() -> list[Patch]:
     """A node's incarnation has no bound: who says the highest one mutes the node for ever."""
-    return [(Arbiter, "_refuse_ahead", lambda self, report: None)]
+    return [(Arbiter, "_reject_future_incarnation", lambda self, report: None)]
 
 
 @mutant

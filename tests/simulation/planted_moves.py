@@ -140,13 +140,13 @@ def resumed_by_a_look() -> list[Patch]:
     """What EC2 tells of the place counts for a resumed move, however old it is."""
     original = Mover.move
 
-    def place(self: Mover, snapshot: ClusterState, address: Address, *, look: bool) -> Any:
-        if not look and address.holder is not None:
+    def place(self: Mover, snapshot: ClusterState, address: Address, *, check_first: bool) -> Any:
+        if not check_first and address.holder is not None:
             node = snapshot.nodes[address.holder]
             found = self.providers[address.kind].locate(address.allocation_id)
             if found and found.interface_id == node.interface_id:
                 return MoveResult(found, called=False)
-        return original(self, snapshot, address, look=look)
+        return original(self, snapshot, address, check_first=check_first)
 
     return [(Mover, "move", place)]
 

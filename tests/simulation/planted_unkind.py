@@ -125,7 +125,7 @@ def any_report_is_an_answer() -> list[Patch]:
 def tags_are_read_once() -> list[Patch]:
     """Neither an agent's new start nor the watch looks the tags up again."""
     return [
-        (Arbiter, "_refresh", lambda self, report, node: None),
+        (Arbiter, "_refresh_node", lambda self, report, node: None),
         (Discovery, "sync_nodes", lambda self, snapshot, instances: snapshot),
         (Discovery, "sync_addresses", lambda self, snapshot, tagged, elsewhere=(): (snapshot, ())),
     ]
@@ -185,7 +185,7 @@ def agent_is_gone_before_pacemaker() -> list[Patch]:
 @mutant
 def refusals_are_not_remembered() -> list[Patch]:
     """Each report of an instance without tag has EC2 asked again."""
-    return [(ratelimit, "FIRST_PAUSE_MS", 0), (ratelimit, "LONGEST_PAUSE_MS", 0)]
+    return [(ratelimit, "MIN_BACKOFF_MS", 0), (ratelimit, "MAX_BACKOFF_MS", 0)]
 
 
 @mutant

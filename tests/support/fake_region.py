@@ -15,7 +15,7 @@ from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.arbitration.mover import LOOK_AGAIN_MS
+from eip_arbiter.arbitration.mover import DESCRIBE_RETRY_DELAY_MS
 from eip_arbiter.aws.codec import encode_state_response
 from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, HistoryEntry, Node
 from eip_arbiter.health.models import CheckResult, ProbeResult
@@ -84,7 +84,7 @@ class FakeEc2:
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         assert allocation_id
-        assert after_ms <= LOOK_AGAIN_MS
+        assert after_ms <= DESCRIBE_RETRY_DELAY_MS
         return None
 
     def describe_node(self, instance_id: str) -> tuple[str, Node] | None:

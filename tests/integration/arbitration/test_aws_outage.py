@@ -48,7 +48,7 @@ def test_a_node_that_could_not_be_looked_up_is_registered_by_a_report_after_the_
     with pytest.raises(Ec2Error, match="RequestLimitExceeded"):
         local.hear(cluster.claims("n1", lost=()))
     assert throttled.hits == client_attempts
-    with pytest.raises(ReportRejected, match="it is asked again within 5 s"):
+    with pytest.raises(ReportRejected, match="the next lookup is allowed within 5 s"):
         local.hear(cluster.claims("n1", lost=()), after_seconds=4.9)
     local.hear(cluster.claims("n1", lost=()))
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.arbitration.ratelimit import MOST_INSTANCES, DescribeBackoff
+from eip_arbiter.arbitration.ratelimit import MAX_TRACKED_INSTANCES, DescribeBackoff
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import NodeReport, ReportRejected
 from support import builders
@@ -78,8 +78,8 @@ def test_the_pause_doubles_to_five_minutes() -> None:
     lookups, report, asked = DescribeBackoff(), builders.node_report(1), []
     for second in range(1_300):
         if lookups.may_refresh(report, 1_000 * second):
-            lookups.refresh(report, 1_000 * second)
-            lookups.taken_in(report)
+            lookups.record_lookup(report, 1_000 * second)
+            lookups.record_success(report)
             asked.append(second)
     pauses = [later - earlier for earlier, later in itertools.pairwise(asked)]
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300, 300]
@@ -104,8 +104,8 @@ def test_the_memory_of_lookups_is_bounded_and_drops_the_oldest() -> None:
     def report(number: int) -> NodeReport:
         return replace(builders.node_report(1), instance_id=builders.instance_id(number))
 
-    for number in range(MOST_INSTANCES + 1):
-        lookups.begin(report(number), builders.NOW)
+    for number in range(MAX_TRACKED_INSTANCES + 1):
+        lookups.begin_lookup(report(number), builders.NOW)
     assert lookups.may_refresh(report(0), builders.NOW)
     assert not lookups.may_refresh(report(1), builders.NOW)
 

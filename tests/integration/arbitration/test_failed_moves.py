@@ -82,7 +82,7 @@ def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told
     policy = local.arbiter.policy
     local.arbiter.for_invocation(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
-    assert "the function's time left does not cover the call" in str(local.told)
+    assert "not enough time for the EC2 call before the function times out" in str(local.told)
     assert cluster.world.holder() == "n1"
 
 
@@ -119,7 +119,7 @@ def test_ec2_refuses_for_long_and_a_report_two_seconds_later_resumes_the_same_gr
     first, second = (line["message"]["S"] for line in cluster.history("grant"))
     assert first.startswith("R050: ")
     assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip) under term 2: n1 stopped")
-    assert second.endswith(" s) (not done at once: RequestLimitExceeded)"), "though it was resumed"
+    assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), "though it was resumed"
 
 
 def test_a_move_that_ec2_refuses_is_told_counted_and_left_for_later(

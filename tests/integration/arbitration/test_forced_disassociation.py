@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.arbitration.mover import WAY_OUT_MS, Mover
+from eip_arbiter.arbitration.mover import FORCE_DISASSOCIATE_AFTER_MS, Mover
 from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
@@ -72,13 +72,15 @@ class Ec2:
 def move(ec2: Ec2, address: Address, now_ms: int, node: Node = NODE) -> str:
     due = replace(address, deadline_ms=now_ms + 10_000)
     snapshot = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
-    placed = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(snapshot, due, look=False)
+    placed = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(
+        snapshot, due, check_first=False
+    )
     return placed.association.association_id
 
 
 def test_after_a_minute_it_is_taken_off_by_its_recorded_association() -> None:
     ec2 = Ec2()
-    assert move(ec2, MOVED, WAY_OUT_MS) == "eipassoc-2"
+    assert move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS) == "eipassoc-2"
     assert ec2.calls == ["off eipassoc-1", f"to {NODE.interface_id} if it is free"]
 
 
@@ -89,7 +91,7 @@ def test_an_old_interface_without_the_tag_is_not_held_against_the_new_node() -> 
 
     ec2 = Untagged()
     with pytest.raises(Ec2Error, match="not now"):
-        move(ec2, MOVED, WAY_OUT_MS)
+        move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS)
     assert ec2.calls == [f"to {NODE.interface_id}"]
 
 
@@ -97,18 +99,18 @@ def test_a_node_with_an_elastic_ip_of_its_own_gets_it_all_the_same() -> None:
     """EC2 would refuse to put it beside the other one."""
     ec2 = Ec2()
     own = replace(NODE, own_elastic_ips={"10.0.0.2": "203.0.113.99"})
-    assert move(ec2, MOVED, WAY_OUT_MS, own) == "eipassoc-2"
+    assert move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS, own) == "eipassoc-2"
     assert ec2.calls == ["off eipassoc-1", f"to {NODE.interface_id}"]
 
 
 @pytest.mark.parametrize(
     ("address", "now_ms"),
     [
-        (MOVED, WAY_OUT_MS - 1),
-        (MOVED, WAY_OUT_MS + Policy().move_timeout_ms),
-        (replace(MOVED, denied_term=MOVED.term), WAY_OUT_MS),
-        (replace(MOVED, interface_id=NODE.interface_id), WAY_OUT_MS),
-        (replace(MOVED, association_id=None), WAY_OUT_MS),
+        (MOVED, FORCE_DISASSOCIATE_AFTER_MS - 1),
+        (MOVED, FORCE_DISASSOCIATE_AFTER_MS + Policy().move_timeout_ms),
+        (replace(MOVED, denied_term=MOVED.term), FORCE_DISASSOCIATE_AFTER_MS),
+        (replace(MOVED, interface_id=NODE.interface_id), FORCE_DISASSOCIATE_AFTER_MS),
+        (replace(MOVED, association_id=None), FORCE_DISASSOCIATE_AFTER_MS),
     ],
     ids=["may end soon", "every other try", "EC2 says no", "is there already", "is nowhere"],
 )
@@ -206,7 +208,9 @@ def test_what_ec2_said_at_first_does_not_bar_the_way_out(
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(claim)
     began_ms = local.now_ms
-    while cluster.world.holder() != "n2" and local.now_ms - began_ms < 2 * WAY_OUT_MS:
+    while (
+        cluster.world.holder() != "n2" and local.now_ms - began_ms < 2 * FORCE_DISASSOCIATE_AFTER_MS
+    ):
         local.hear(cluster.claims("n2", state="started"), after_seconds=3)
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1)
 
@@ -219,7 +223,7 @@ def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
     ec2 = Outage(as_usual.providers[ELASTIC_IP], "RequestLimitExceeded")
     local.arbiter = replace(as_usual, providers={ELASTIC_IP: ec2})
     local.hear(claim)
-    local.wait(WAY_OUT_MS / 1000)
+    local.wait(FORCE_DISASSOCIATE_AFTER_MS / 1000)
     retry_seconds = as_usual.policy.retry_delay_ms / 1000
     # A try for which no time was left says nothing about EC2.
     for code in ("RequestLimitExceeded", "DeadlineTooNear") * 6:
@@ -239,7 +243,9 @@ def test_a_call_without_an_answer_may_have_moved_it(cluster: Cluster, local: Loc
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(local.n1_dies(cluster))
     ec2.loses_answers = False
-    local.hear(cluster.claims("n2", state="started"), after_seconds=WAY_OUT_MS // 1000)
+    local.hear(
+        cluster.claims("n2", state="started"), after_seconds=FORCE_DISASSOCIATE_AFTER_MS // 1000
+    )
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1), "this try was the way out"
     assert cluster.address.phase is Phase.SETTLED
 

@@ -303,7 +303,7 @@ class TestACallThatEndsAfterANewerGrantIsSettled:
         to = [m.to_instance for m in cluster.moves(since) if m.from_interface != m.to_interface]
         assert to[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
         line = cluster.history("update")[-1]["message"]["S"]
-        assert line.endswith("but a call of term 2 ended late and took it away; it is put back")
+        assert line.endswith("but a late EC2 call from term 2 moved it away; moving it back")
         assert cluster.granted_terms() == [1, 2, 3]
         assert cluster.snapshot.outbox == ()
 
@@ -364,4 +364,4 @@ class TestACallThatEndsWhileANewerMoveIsUnderWay:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
         line = cluster.history("update")[-1]["message"]["S"]
-        assert line.endswith("ended late and took it away; whoever moves it calls again")
+        assert line.endswith("moved it away; the current move will be repeated")

@@ -121,7 +121,9 @@ def test_an_old_report_is_stale_whatever_it_claims(cluster: Cluster, old: tuple[
     with Untouched(cluster):
         late = cluster.claims("n2", incarnation=old[0], seq=old[1])
         said = assert_rejected(cluster.say(late), "stale")
-    assert said == f"report {old[0]}.{old[1]} of n2 is not newer than 2.77, which is known"
+    assert (
+        said == f"report {old[0]}.{old[1]} of n2 is not newer than 2.77, which was already received"
+    )
 
 
 def test_one_that_a_newer_report_overtook_on_the_other_way_alarms_nobody(cluster: Cluster) -> None:

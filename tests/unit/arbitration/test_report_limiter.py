@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.arbitration.ratelimit import PER_SECOND, TELL_MS, ReportLimiter
+from eip_arbiter.arbitration.ratelimit import DROP_LOG_INTERVAL_MS, TOKENS_PER_SECOND, ReportLimiter
 from support import builders
 
 
@@ -14,7 +14,7 @@ class Door:
 
     def __init__(self) -> None:
         self.now_ms, self.told = builders.NOW, list[tuple[str, str]]()
-        self.intake = ReportLimiter(clock=lambda: self.now_ms, tell=self._tell)
+        self.intake = ReportLimiter(clock=lambda: self.now_ms, log_rejection=self._tell)
         self.sent = 0
 
     def _tell(self, reason: str, sentence: str) -> None:
@@ -59,10 +59,13 @@ def test_a_flood_is_dropped_however_little_of_it_comes_here(door: Door, share: f
     assert door.hears(1, 500, share) <= 305
     door.told.clear()
     assert door.hears(60, 500, share) == 0
-    assert 0 < len(door.told) <= 60_000 / TELL_MS + 1
+    assert 0 < len(door.told) <= 60_000 / DROP_LOG_INTERVAL_MS + 1
     reason, sentence = door.told[-1]
     number = f"{5_000 * share:.0f} reports of i-00000000000000001 dropped"
-    assert (reason, sentence) == ("rate_limited", f"{number}: more than {PER_SECOND:g} a second")
+    assert (reason, sentence) == (
+        "rate_limited",
+        f"{number}: more than {TOKENS_PER_SECOND:g} a second",
+    )
     assert not door.drops(1, node=2), "somebody else is heard"
     door.now_ms += 1_000
     assert door.hears(60, 1) == 60, "so is the node once it is calm"
@@ -93,7 +96,9 @@ def test_malformed_events_are_told_by_themselves_while_they_are_few(door: Door) 
 
 def test_delayed_reports_do_not_make_current_reports_count_as_a_flood() -> None:
     """After an outage, EventBridge delivers old reports between the current ones."""
-    limiter = ReportLimiter(clock=lambda: builders.NOW, tell=lambda _reason, _message: None)
+    limiter = ReportLimiter(
+        clock=lambda: builders.NOW, log_rejection=lambda _reason, _message: None
+    )
     for number in range(10):
         assert not limiter.should_drop(builders.node_report(1, seq=1_000 + number))
         limiter.should_drop(builders.node_report(1, seq=1 + number))

@@ -6,7 +6,7 @@ import copy
 from typing import Any
 
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.arbitration.ratelimit import BURST
+from eip_arbiter.arbitration.ratelimit import BUCKET_CAPACITY
 from eip_arbiter.aws.codec import encode_state_response
 from hypothesis import given
 from hypothesis import strategies as st
@@ -180,5 +180,5 @@ def test_a_flood_is_dropped_before_it_reaches_the_table() -> None:
     assert snapshot is not None
     report = snapshot.nodes[flooder].report
     assert report is not None
-    assert report.seq == events[int(BURST) - 1]["detail"]["seq"]
+    assert report.seq == events[int(BUCKET_CAPACITY) - 1]["detail"]["seq"]
     assert region.told.of("rejected") == ["rate_limited"]

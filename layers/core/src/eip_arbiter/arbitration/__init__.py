@@ -1,4 +1,5 @@
-"""A report in, at most one move of each address out: record, decide, commit, move, settle.
+"""The arbitration function, which receives node reports and moves floating IPs.
 
-The only room that grants an address and has EC2 move it, which others have done by `arbitration`.
+This is the only package that grants a floating IP to a node and calls EC2 to move it. The API and
+the reconciler also move floating IPs through this package. Start reading at `arbiter`.
 """

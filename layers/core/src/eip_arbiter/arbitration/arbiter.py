@@ -1,10 +1,41 @@
-"""The control loop: record, decide, commit, move, confirm, repair.
+"""The control loop that keeps each floating IP on its cluster's active node.
 
-The caller passes a cluster state that it has just read or written. Each address is decided once per
-call. A write conflict ends the work on that address, because the winner decides on the newer state.
+Each event goes through these steps:
 
-A failed move is not raised: it stays in the phase `moving` until a later report resumes it.
-A failed history write is not raised either: the entry stays in the outbox until a write succeeds.
+1. Record: store the node report or the EC2 event in the cluster's state, which is a DynamoDB item.
+2. Decide: evaluate the rules in `decision` for each address (floating IP).
+3. Commit: write the decision to the state.
+4. Move: call EC2, if the decision moves the address.
+5. Confirm: write to the state that EC2 has moved the address.
+6. Repair: if the move was superseded while EC2 was called, restore the newer decision in EC2.
+
+Terms:
+    agent: The process on each node that sends the reports.
+    incarnation: The number of one run of an agent. It is based on the start time in seconds.
+        Reports are ordered by (incarnation, seq), where `seq` counts the reports of that run.
+    claim: A node's request for an address, made when Pacemaker starts the service on the node.
+    grant: A committed decision that assigns an address to a node, which is called the holder.
+    term: A counter of an address that increases with each grant.
+    phase: MOVING from a grant until its move is confirmed, and SETTLED afterward.
+    deadline: The time until which a move is reserved for the invocation that committed it.
+    failover request: An operator's request to move the service to a certain node.
+    outbox: History entries that are stored in the state until they are copied to the history.
+    R031: The rule that resumes an unconfirmed move after its deadline.
+    R080: The rule that moves an address back if its holder reports that the address is missing.
+
+Concurrency contract:
+    - Any number of invocations may work on one cluster at the same time, and any of them may stall
+      or crash at any point. There are no locks.
+    - A commit succeeds only if the state's version, and the reports that the decision depends on,
+      are unchanged. An invocation that loses this race drops its decision, because the winner
+      continues with the newer state.
+    - An address is changed in EC2 only after the commit, and only if the call can end before the
+      deadline. A confirmation succeeds only if the same move, with the same term and deadline, is
+      still in progress.
+    - EC2 does not check terms, so a delayed call can still undo a newer move. An invocation whose
+      confirmation fails therefore checks for this and repairs it.
+    - A failed move raises no exception. The address stays MOVING until R031 resumes the move.
+    - A failed history write raises no exception either. The entry stays in the outbox.
 """
 
 from __future__ import annotations
@@ -56,18 +87,30 @@ from eip_arbiter.ports import (
 )
 
 MAX_REORDER_DISTANCE = 60
-"""So many reports may overtake one that goes by the other way: an urgent one goes by both, and at
-the cadence of a claim this is what 15 s bring."""
+"""A report that is fewer than this many reports behind the stored report counts as a duplicate.
 
-COMMITS_TRIED = 2
-"""Attempts at a conditional write that can conflict with a decision about another address."""
+Urgent reports are sent via both EventBridge and the function URL, so they arrive twice and out of
+order. 60 reports are 15 s at the claim rate of four per second.
+"""
+
+MAX_COMMIT_ATTEMPTS = 2
+"""Attempts at a write that can conflict with a decision about another address of the cluster."""
 
 
 @dataclass(frozen=True)
 class Arbiter:
-    """The parts that an arbitration uses; `clock` gives milliseconds since the epoch.
+    """Runs the control loop. All cluster state is in the store, so one object serves all clusters.
 
-    `lookups` bounds, in this environment, how often EC2 is asked about an instance.
+    Attributes:
+        store: The DynamoDB table with the state and the history of each cluster.
+        providers: The adapter that moves each kind of floating IP, by `Address.kind`.
+        inventory: Looks up instances, addresses and their tags in EC2.
+        telemetry: Writes logs and metrics.
+        policy: The configured timeouts.
+        clock: Returns the time in milliseconds since the epoch.
+        notifier: Sends notifications to operators.
+        describe_backoff: Limits how often this execution environment looks up an instance in EC2.
+        ends_at_ms: The time at which Lambda ends this invocation, or None if it is unknown.
     """
 
     store: Store
@@ -79,103 +122,123 @@ class Arbiter:
     notifier: Notifier
     describe_backoff: DescribeBackoff = field(default_factory=DescribeBackoff)
     ends_at_ms: int | None = None
-    """When Lambda ends this invocation, where that is known."""
 
     def for_invocation(self, remaining_ms: int) -> Arbiter:
-        """The same for one invocation, which Lambda ends after so long."""
+        """Return a copy for one invocation, which Lambda ends in `remaining_ms`."""
         return replace(self, ends_at_ms=self.clock() + remaining_ms)
 
     @cached_property
     def discovery(self) -> Discovery:
-        """The part that keeps the state in sync with EC2's tags.
+        """Return the component that keeps the state in sync with EC2's tags.
 
-        This is not a field, so `dataclasses.replace` never copies one with an old store or clock.
+        This is a property and not a field, so that a copy made with `dataclasses.replace` gets a
+        new `Discovery` that uses the copy's store and clock.
         """
         return Discovery(self.store, self.inventory, self.telemetry, self.clock)
 
-    # Record: store what a node, EC2 or an operator reported.
+    # Record: store the input from a node, from EC2 or from an operator.
 
-    def on_report(self, report: NodeReport, said_at_ms: int) -> ClusterState:
-        """Takes in a node's report, which AWS took at that time, and does what follows.
+    def on_report(self, report: NodeReport, sent_at_ms: int) -> ClusterState:
+        """Store a node's report, registering the node if necessary, and reconcile its cluster.
+
+        Args:
+            report: The parsed report.
+            sent_at_ms: The time at which EventBridge or the function URL accepted the report.
 
         Returns:
-            The cluster afterwards.
+            The cluster's state after the reconciliation.
 
         Raises:
-            ReportRejected: reason `incarnation_ahead`, `duplicate`, `stale`, `unknown_cluster`,
-                `not_tagged`, `ambiguous_address` or `describe_backoff`; nothing was changed.
+            ReportRejected: The report was not stored. The reason is `incarnation_ahead`,
+                `duplicate`, `stale`, `unknown_cluster`, `not_tagged`, `ambiguous_address` or
+                `describe_backoff`.
         """
-        self._refuse_ahead(report)
-        outcome = self._record(report, said_at_ms)
+        self._reject_future_incarnation(report)
+        outcome = self._record_report(report, sent_at_ms)
         if isinstance(outcome, Unregistered):
-            # While EC2 must not be asked again, this rejects the report as it did the last time.
-            self.describe_backoff.begin(report, self.clock())
-            self._look_up(report)
-            outcome = self._record(report, said_at_ms)
+            # This raises ReportRejected if the instance was looked up in EC2 too recently.
+            self.describe_backoff.begin_lookup(report, self.clock())
+            self._register_node(report)
+            outcome = self._record_report(report, sent_at_ms)
         if isinstance(outcome, StaleReport):
-            raise _not_newer(report, outcome)
+            raise _build_stale_rejection(report, outcome)
         if isinstance(outcome, Unregistered):
-            # Another invocation has looked at EC2's tags since.
-            text = (
-                f"{report.instance_id} was taken out of {report.cluster_id} right after it joined"
-            )
-            raise ReportRejected("not_tagged", text)
-        met = membership.update_membership(outcome.state, report)
-        snapshot = self.reconcile(self.discovery.save_membership(outcome.state, met))
+            # Another invocation has read newer EC2 tags and removed the node again.
+            message = f"{report.instance_id} was removed from {report.cluster_id} after registering"
+            raise ReportRejected("not_tagged", message)
+        new_membership = membership.update_membership(outcome.state, report)
+        state = self.reconcile(self.discovery.save_membership(outcome.state, new_membership))
         node = outcome.state.nodes[report.instance_id]
-        if node.registered_incarnation != report.incarnation or self._wants_a_look(
-            snapshot, report
+        if node.registered_incarnation != report.incarnation or self._needs_node_refresh(
+            state, report
         ):
-            self._refresh(report, node)
-        return snapshot
+            self._refresh_node(report, node)
+        return state
 
-    def on_instance_state(self, instance_id: str, state: str, said_at_ms: int) -> None:
-        """Takes in EC2's word about an instance; most instances belong to no cluster."""
-        snapshot = self.store.record_instance_state(instance_id, state, said_at_ms)
-        if snapshot is not None:
-            self.reconcile(snapshot)
+    def on_instance_state(self, instance_id: str, instance_state: str, sent_at_ms: int) -> None:
+        """Store an EC2 state change, such as "stopping", and reconcile the instance's cluster.
+
+        Most instances in an account belong to no cluster, and their events are ignored.
+        """
+        state = self.store.record_instance_state(instance_id, instance_state, sent_at_ms)
+        if state is not None:
+            self.reconcile(state)
 
     def write_request(
         self,
-        case: RuleContext,
-        order: FailoverRequest | None,
+        context: RuleContext,
+        request: FailoverRequest | None,
         action: str,
-        text: str,
+        message: str,
         facts: HistoryFacts,
     ) -> Committed | Conflict:
-        """Set or end the failover request of an address's group, with its history entry."""
-        snapshot, address = case.state, with_request(case.request_address, order)
-        line = history.build_entry(snapshot, address, case.now_ms, action, text, facts=facts)
-        return self.store.write(snapshot, snapshot.with_addresses(address), entry=line)
+        """Store or end a failover request, and add a history entry in the same write.
 
-    def _refuse_ahead(self, report: NodeReport) -> None:
-        """A counter far ahead would mute its node for ever: the next agent's is below it.
+        Args:
+            context: The cluster and the address that the request is for. Addresses that fail over
+                together share one request, which is stored on `context.request_address`.
+            request: The new request, or None to end the pending request.
+            action: The name of the operator's action, for the history entry.
+            message: The text of the history entry.
+            facts: The structured fields of the history entry.
+        """
+        state, address = context.state, with_request(context.request_address, request)
+        entry = history.build_entry(state, address, context.now_ms, action, message, facts=facts)
+        return self.store.write(state, state.with_addresses(address), entry=entry)
+
+    def _reject_future_incarnation(self, report: NodeReport) -> None:
+        """Reject a report whose incarnation, a start time in seconds, is too far in the future.
+
+        If such a report were stored, the reports of the node's next agent would have a lower
+        incarnation, and they would all be rejected as stale.
 
         Raises:
-            ReportRejected: reason `incarnation_ahead`.
+            ReportRejected: With reason `incarnation_ahead`.
         """
         ahead_s = report.incarnation - self.clock() // 1000
         if ahead_s > MAX_INCARNATION_AHEAD_SECONDS:
             raise ReportRejected(
                 "incarnation_ahead",
                 f"the incarnation of {report.node_name}, {report.incarnation}, is {ahead_s} s "
-                f"ahead of the arbiter's clock; {MAX_INCARNATION_AHEAD_SECONDS} s are allowed",
+                f"ahead of the arbiter's clock; the limit is {MAX_INCARNATION_AHEAD_SECONDS} s",
             )
 
-    def _record(
-        self, report: NodeReport, said_at_ms: int
+    def _record_report(
+        self, report: NodeReport, sent_at_ms: int
     ) -> Committed | StaleReport | Unregistered:
-        now = self.clock()
-        return self.store.record_report(report, now, max(now - said_at_ms, 0))
+        """Store a report together with its arrival time and its delivery delay."""
+        now_ms = self.clock()
+        return self.store.record_report(report, now_ms, max(now_ms - sent_at_ms, 0))
 
-    def _wants_a_look(self, snapshot: ClusterState, report: NodeReport) -> bool:
-        """Whether a claim fails for what is known of its node: that may have changed just now.
+    def _needs_node_refresh(self, state: ClusterState, report: NodeReport) -> bool:
+        """Return True if outdated EC2 data in the state may be blocking this node's claim.
 
-        A private address that floats comes right before the claim, and an interface may be
-        replaced while the agent runs: the watch would see it up to a minute later.
+        A secondary private IP may be assigned just before the claim, and a network interface may be
+        replaced while the agent runs. The reconciler refreshes this data only once a minute, and a
+        failover should not wait for that.
         """
-        node = snapshot.nodes.get(report.instance_id)
-        claimed = [a for r in report.awaiting if (a := snapshot.addresses.get(r))]
+        node = state.nodes.get(report.instance_id)
+        claimed = [address for name in report.awaiting if (address := state.addresses.get(name))]
         return node is not None and any(
             node.nofailover
             or address.is_foreign
@@ -190,24 +253,25 @@ class Arbiter:
             for address in claimed
         )
 
-    def _refresh(self, report: NodeReport, node: Node) -> None:
-        """What was registered of a node is looked up again.
+    def _refresh_node(self, report: NodeReport, node: Node) -> None:
+        """Look up a registered node in EC2 again, and update its registration.
 
-        Its agent has started anew, or a claim of it fails for what is known of the node.
-        Its interface may have been replaced, its tags or the cluster's addresses may have changed.
-        Where EC2 must not be asked yet or does not answer, a later report has it looked up.
+        This runs after the node's agent has restarted, or when stored data blocks the node's claim.
+        The node's network interface, its tags or the cluster's addresses may have changed. If the
+        backoff forbids a lookup or EC2 does not respond, a later report triggers the refresh again.
         """
         if not self.describe_backoff.may_refresh(report, self.clock()):
             return
-        self.describe_backoff.refresh(report, self.clock())
+        self.describe_backoff.record_lookup(report, self.clock())
         try:
-            self._look_up(report)
+            self._register_node(report)
         except (ReportRejected, Ec2Error) as error:
             if isinstance(error, NotTaggedError) and error.tagged_for is not None:
-                return  # It was taken out, or needs no tag.
+                return  # Discovery has removed the node, or has decided to keep it without the tag.
             if isinstance(error, ReportRejected):
-                as_it_was = replace(node, registered_incarnation=report.incarnation)
-                self.store.register(report.cluster_id, as_it_was, ())
+                # EC2 did respond, so mark this incarnation as checked to avoid repeated lookups.
+                checked_node = replace(node, registered_incarnation=report.incarnation)
+                self.store.register(report.cluster_id, checked_node, ())
             self.telemetry.error(
                 "Node refresh failed; keeping its registration",
                 cluster=report.cluster_id,
@@ -216,84 +280,111 @@ class Arbiter:
                 error=str(error),
             )
 
-    def _look_up(self, report: NodeReport) -> None:
+    def _register_node(self, report: NodeReport) -> None:
+        """Register the reporting node from its EC2 tags, and record the result for the backoff."""
         try:
             self.discovery.register(report)
-        except ReportRejected as refusal:
-            self.describe_backoff.refused(report, refusal)
+        except ReportRejected as rejection:
+            self.describe_backoff.record_rejection(report, rejection)
             raise
-        self.describe_backoff.taken_in(report)
+        self.describe_backoff.record_success(report)
 
     # Decide: evaluate the rules for the quorum device and for each address.
 
-    def reconcile(self, snapshot: ClusterState) -> ClusterState:
-        """Decides every address of the cluster; returns the newest snapshot it has.
+    def reconcile(self, state: ClusterState) -> ClusterState:
+        """Evaluate the rules once for each address of a cluster, and apply the decisions.
 
-        What is to be announced is sent at the end, when no address waits for it any more. Lines
-        that whoever committed them did not live to tell are told here.
+        Notifications are sent at the end, so that they never delay a move. Outbox entries that are
+        older than the function timeout are also copied to the history at the end, because the
+        invocation that committed them is no longer running.
+
+        Args:
+            state: A state that the caller has just read or written.
+
+        Returns:
+            The newest state that this invocation knows.
         """
         try:
-            snapshot = self._vote(snapshot)
-            for resource in list(snapshot.addresses):
-                if resource not in snapshot.addresses:
-                    continue  # A concurrent tag sync or `leave` has removed the IP.
-                decision = decide(snapshot, resource, self.policy, self.clock())
-                address = snapshot.addresses[resource]
+            state = self._update_quorum_vote(state)
+            for resource in list(state.addresses):
+                if resource not in state.addresses:
+                    continue  # A concurrent tag sync or `leave` command has removed the address.
+                decision = decide(state, resource, self.policy, self.clock())
+                address = state.addresses[resource]
                 if not isinstance(decision, Keep):
-                    snapshot = self.commit(snapshot, address, decision)
+                    state = self.commit(state, address, decision)
                 elif not decision.is_routine:
-                    fields = build_log_fields(snapshot, address, decision.rule, decision.message)
+                    fields = build_log_fields(state, address, decision.rule, decision.message)
                     self.telemetry.info("No action taken", **fields)
         finally:
             self.notifier.flush()
-        return self.flush_outbox(snapshot, self.clock() - self.policy.function_timeout_ms)
+        return self.flush_outbox(state, self.clock() - self.policy.function_timeout_ms)
 
-    def reconcile_after_command(self, snapshot: ClusterState) -> ClusterState:
-        """Decides after an operator's write, which stands whatever becomes of what follows it."""
+    def reconcile_after_command(self, state: ClusterState) -> ClusterState:
+        """Reconcile a cluster after an operator's command, and flush the whole outbox.
+
+        A `StoreError` is logged and not raised, because the command is already committed and must
+        not be reported as failed.
+        """
         try:
-            snapshot = self.reconcile(snapshot)
+            state = self.reconcile(state)
         except StoreError as error:
             self.telemetry.error(
                 "Reconciliation failed; will retry on the next report",
-                cluster=snapshot.cluster_id,
+                cluster=state.cluster_id,
                 error=str(error),
             )
-        return self.flush_outbox(snapshot)
+        return self.flush_outbox(state)
 
-    def _vote(self, snapshot: ClusterState) -> ClusterState:
-        """Decides the third vote first: Corosync waits for it, and the addresses follow it."""
-        count = quorum_device.decide_vote(snapshot, self.policy, now := self.clock())
-        if count is None:
-            return snapshot
-        said = count.message
-        line = history.build_entry(snapshot, None, now, "vote", said) if said is not None else None
-        after = replace(snapshot, votes=count.votes)
-        outcome = self.store.write(snapshot, after, count.read_set, line)
+    def _update_quorum_vote(self, state: ClusterState) -> ClusterState:
+        """Decide which node gets the arbiter's tie-breaking Corosync vote, and commit any change.
+
+        The vote is decided before the addresses, because Corosync is waiting for the vote and
+        because the decisions about the addresses depend on it.
+        """
+        update = quorum_device.decide_vote(state, self.policy, now_ms := self.clock())
+        if update is None:
+            return state
+        text = update.message
+        entry = history.build_entry(state, None, now_ms, "vote", text) if text is not None else None
+        new_state = replace(state, votes=update.votes)
+        outcome = self.store.write(state, new_state, update.read_set, entry)
         if not isinstance(outcome, Committed):
-            return snapshot
-        if said is not None:
+            return state
+        if text is not None:
             self.telemetry.info(
-                "Quorum device vote changed", cluster=snapshot.cluster_id, rule="vote", details=said
+                "Quorum device vote changed", cluster=state.cluster_id, rule="vote", details=text
             )
         return self.flush_outbox(outcome.state)
 
     # Commit: write a decision to the table before EC2 is called.
 
-    def commit(self, snapshot: ClusterState, address: Address, change: Change) -> ClusterState:
-        """Writes a change and carries it out; gives the same snapshot where a race was lost."""
-        now = self.clock()
-        after = apply_change(address, change, self.policy, now)
-        line, is_quiet = None, isinstance(change, Update) and change.is_quiet
-        if not is_quiet and not isinstance(change, Resume):  # The line of the grant says it all.
+    def commit(self, state: ClusterState, address: Address, change: Change) -> ClusterState:
+        """Write a decision to the state, and then move the address if the decision requires it.
+
+        Args:
+            state: The state that the decision is based on.
+            address: The address before the change.
+            change: A `Grant` starts a move, and a `Resume` retries an unconfirmed move. An `Update`
+                changes only stored data, such as the replies to the nodes' claims.
+
+        Returns:
+            The new state, or `state` itself if a concurrent write has superseded the decision.
+        """
+        now_ms = self.clock()
+        updated = apply_change(address, change, self.policy, now_ms)
+        entry, is_quiet = None, isinstance(change, Update) and change.is_quiet
+        # A resumed move needs no history entry, because its grant already has an entry.
+        if not is_quiet and not isinstance(change, Resume):
             kind = "update" if isinstance(change, Update) else "grant"
-            line = history.build_entry(
-                snapshot, after, now, change.rule, change.message, facts=change.facts, kind=kind
+            entry = history.build_entry(
+                state, updated, now_ms, change.rule, change.message, facts=change.facts, kind=kind
             )
-        outcome = self.store.write(snapshot, snapshot.with_addresses(after), change.read_set, line)
-        fields = build_log_fields(snapshot, after, change.rule, change.message)
+        outcome = self.store.write(state, state.with_addresses(updated), change.read_set, entry)
+        fields = build_log_fields(state, updated, change.rule, change.message)
         if not isinstance(outcome, Committed):
             self.telemetry.info("Decision superseded by a newer state", step="superseded", **fields)
-            return snapshot
+            return state
         if not isinstance(change, Update):
             if isinstance(change, Resume):
                 self.telemetry.info("Move resumed", step="resume", **fields)
@@ -301,64 +392,73 @@ class Arbiter:
                 self.telemetry.info("Address granted", step="grant", **fields)
             reason = "" if isinstance(change, Resume) else change.facts.reason
             return self.execute_move(
-                outcome.state, address.resource, reason, look=address.phase is Phase.SETTLED
+                outcome.state, address.resource, reason, check_first=address.phase is Phase.SETTLED
             )
         if is_quiet:
-            replies = {instance: reply.reason for instance, reply in after.replies.items()}
+            replies = {instance: reply.reason for instance, reply in updated.replies.items()}
             self.telemetry.info("Replies to nodes updated", replies=replies, **fields)
             return outcome.state
         self.telemetry.info("Address state updated", step="update", **fields)
-        if after.split_brain_claimant and not address.split_brain_claimant:
-            self.telemetry.count("SplitBrain", snapshot.cluster_id)
+        if updated.split_brain_claimant and not address.split_brain_claimant:
+            self.telemetry.count("SplitBrain", state.cluster_id)
         return self.flush_outbox(outcome.state)
 
-    # Move and confirm: apply a committed grant in EC2, then record the result. A failed move stays
-    # in the phase `moving` until rule R031 resumes it.
+    # Move and confirm: apply a committed grant in EC2, then record the result.
 
     def execute_move(
         self,
-        snapshot: ClusterState,
+        state: ClusterState,
         resource: str,
         reason: str,
         *,
-        look: bool = False,
-        again: bool = True,
+        check_first: bool = False,
+        may_repair: bool = True,
     ) -> ClusterState:
-        """Makes EC2 agree with the grant in force, then writes that it does.
+        """Move an address to its holder in EC2, and then confirm the move in the state.
 
-        `reason`: why the address was granted, for the notification; empty for a resumed move.
-        `look`: as in `Mover.place`. `again`: if it was overtaken, what it did at EC2 is put right.
+        Args:
+            state: A state in which the address is already committed as MOVING.
+            resource: The name of the address's Pacemaker resource.
+            reason: Why the address was granted, for the notification. Empty for a resumed move.
+            check_first: Skip the move if EC2 already has the address on the holder. This is safe
+                only if the previous move was confirmed; see `Mover.move`.
+            may_repair: If this move is superseded, repair any damage that its EC2 call has done.
+                A repair passes False, so that repairs cannot recurse.
+
+        Returns:
+            The newest known state. The address is still MOVING if the move failed or has to wait.
         """
-        address = snapshot.addresses[resource]
-        if self._must_wait(snapshot, address):
-            # A repair repeats an earlier grant without asking the rules. R031 takes over from here.
-            return self._tried(snapshot, address, (), soon=True) or snapshot
+        address = state.addresses[resource]
+        if self._is_move_blocked(state, address):
+            # Repairs bypass the rules, so they need this check. R031 resumes the move later.
+            return self._record_attempt(state, address, (), retry_soon=True) or state
         started_ms = self.clock()
         try:
             mover = Mover(self.providers, self.policy, self.clock, self.ends_at_ms)
-            placed = mover.move(snapshot, address, look=look)
+            result = mover.move(state, address, check_first=check_first)
         except Ec2Error as error:
-            return self._failed(snapshot, address, error)
-        # Before the settlement, which ends their waiting: so they cost no call of their own.
-        told = self.write_history(snapshot.outbox)
-        settled = transition.confirm_move(
+            return self._handle_failed_move(state, address, error)
+        # Copy the outbox to the history first, so that the confirmation can also remove the copied
+        # entries from the outbox. This saves a write.
+        flushed = self.write_history(state.outbox)
+        confirmed = transition.confirm_move(
             address,
-            placed.association.association_id,
-            placed.association.interface_id,
+            result.association.association_id,
+            result.association.interface_id,
             self.clock(),
         )
-        outcome = self.store.confirm_move(snapshot, settled, told)
+        outcome = self.store.confirm_move(state, confirmed, flushed)
         if not isinstance(outcome, Committed):
-            fields = build_log_fields(snapshot, address, address.rule)
+            fields = build_log_fields(state, address, address.rule)
             self.telemetry.info("Move superseded before it was confirmed", **fields)
-            snapshot = self._remove_from_outbox(snapshot, told)
-            return self._put_right(snapshot, address, reason) if again else snapshot
-        details = f"{history.describe_placement(snapshot, settled)} under term {settled.term}"
-        fields = build_log_fields(snapshot, settled, address.rule, details)
+            state = self._remove_from_outbox(state, flushed)
+            return self._repair_after_late_call(state, address, reason) if may_repair else state
+        details = f"{history.describe_placement(state, confirmed)} under term {confirmed.term}"
+        fields = build_log_fields(state, confirmed, address.rule, details)
         self.telemetry.info("Move confirmed", step="settled", **fields)
-        if placed.called and settled.association_id != address.association_id:
-            self.telemetry.count("Moves", snapshot.cluster_id)
-            self.telemetry.count("MoveTime", snapshot.cluster_id, self.clock() - started_ms)
+        if result.called and confirmed.association_id != address.association_id:
+            self.telemetry.count("Moves", state.cluster_id)
+            self.telemetry.count("MoveTime", state.cluster_id, self.clock() - started_ms)
             self.notifier.enqueue(
                 notifications.build_move_notification(
                     outcome.state, address, address.interface_id, reason
@@ -366,198 +466,257 @@ class Arbiter:
             )
         return outcome.state
 
-    def _must_wait(self, snapshot: ClusterState, address: Address) -> bool:
-        return RuleContext(snapshot, address, self.policy, self.clock()).move_blocked_by is not None
+    def _is_move_blocked(self, state: ClusterState, address: Address) -> bool:
+        """Return True if the move would take the address from a node that may be serving.
 
-    def _failed(self, snapshot: ClusterState, address: Address, error: Ec2Error) -> ClusterState:
-        """EC2 did not do it: told and left to R031, soon if nothing is under way there."""
-        self.telemetry.count("MoveFailed", snapshot.cluster_id)
-        fields = build_log_fields(snapshot, address)
+        This applies only while the service is stopped on the target of the move.
+        """
+        return RuleContext(state, address, self.policy, self.clock()).move_blocked_by is not None
+
+    def _handle_failed_move(
+        self, state: ClusterState, address: Address, error: Ec2Error
+    ) -> ClusterState:
+        """Log a failed move, and store the kind of failure for the retry by rule R031.
+
+        The retry is scheduled early if the failed call can no longer take effect in EC2.
+        """
+        self.telemetry.count("MoveFailed", state.cluster_id)
+        fields = build_log_fields(state, address)
         self.telemetry.error("Move failed; will retry", error=str(error), **fields)
-        # Now, while it is known that it was not done at once: a line's first writing stays.
-        lines = [history.mark_delayed(e, address, error.code) for e in snapshot.outbox]
-        told = self.write_history(lines)
-        # What EC2 said to an earlier try must not stand for what it makes of this one.
-        before = address.denied_term if error.is_definite else 0
-        denied_term = address.term if error.is_denial else before
+        # Write the grant's history entry now, with a note about the failure. A later invocation
+        # would not know about the failure, and an entry cannot be changed once it is written.
+        entries = [history.mark_delayed(entry, address, error.code) for entry in state.outbox]
+        flushed = self.write_history(entries)
+        # Forget an earlier denial if the result of this call is unknown, because EC2 may have
+        # accepted this call.
+        earlier_denied_term = address.denied_term if error.is_definite else 0
+        denied_term = address.term if error.is_denial else earlier_denied_term
         was_sent = error.kind is not FailureKind.NOT_SENT
         throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
-        again = replace(address, denied_term=denied_term, throttled=throttled)
-        tried = self._tried(snapshot, again, told, soon=error.is_definite)
-        return tried or self._remove_from_outbox(snapshot, told)
+        attempted = replace(address, denied_term=denied_term, throttled=throttled)
+        new_state = self._record_attempt(state, attempted, flushed, retry_soon=error.is_definite)
+        return new_state or self._remove_from_outbox(state, flushed)
 
-    def _tried(
-        self, snapshot: ClusterState, address: Address, told: Collection[int], *, soon: bool
+    def _record_attempt(
+        self, state: ClusterState, address: Address, flushed: Collection[int], *, retry_soon: bool
     ) -> ClusterState | None:
-        """Writes what EC2 made of a try; None where the grant is not this one any more, or no news.
+        """Store the result of an unsuccessful attempt to move an address.
 
-        `soon`: nothing is under way at EC2, so the next try need not wait for the deadline.
-        Another address of the cluster may be decided at the same time, which is no reason to wait.
+        The write is retried after a conflict, because the conflict may come from a decision about
+        another address of the cluster, and that should not delay this move.
+
+        Args:
+            state: The state on which the attempt was made.
+            address: The address, with the `denied_term` and `throttled` values to store.
+            flushed: The versions of the outbox entries to remove in the same write.
+            retry_soon: Shorten the deadline, so that the move is resumed after the retry delay.
+                Pass True only if no call of this attempt can still take effect in EC2.
+
+        Returns:
+            The new state, or None if the move was superseded, there was nothing to change, or every
+            write conflicted.
         """
-        now: ClusterState | None = snapshot
-        for _ in range(COMMITS_TRIED):
-            found = now.addresses.get(address.resource) if now else None
-            if now is None or found is None or _move(found) != _move(address):
+        latest: ClusterState | None = state
+        for _ in range(MAX_COMMIT_ATTEMPTS):
+            stored = latest.addresses.get(address.resource) if latest else None
+            if latest is None or stored is None or _get_move_id(stored) != _get_move_id(address):
                 return None
-            soon_ms = self.clock() + self.policy.retry_delay_ms
-            waits = replace(
-                found,
-                deadline_ms=min(soon_ms, found.deadline_ms) if soon else found.deadline_ms,
+            retry_ms = self.clock() + self.policy.retry_delay_ms
+            updated = replace(
+                stored,
+                deadline_ms=min(retry_ms, stored.deadline_ms) if retry_soon else stored.deadline_ms,
                 denied_term=address.denied_term,
                 throttled=address.throttled,
             )
-            if waits == found:
+            if updated == stored:
                 return None
-            outcome = self.store.write(now, now.with_addresses(waits).without_entries(told))
+            new_state = latest.with_addresses(updated).without_entries(flushed)
+            outcome = self.store.write(latest, new_state)
             if isinstance(outcome, Committed):
                 return outcome.state
-            now = self.store.read(snapshot.cluster_id)
+            latest = self.store.read(state.cluster_id)
         return None
 
     # Repair: apply the current grant again after a late EC2 call or a manual move.
 
-    def _put_right(self, snapshot: ClusterState, overtaken: Address, reason: str) -> ClusterState:
-        """A call to EC2 that ended after a newer grant was made may have displaced that one.
+    def _repair_after_late_call(
+        self, state: ClusterState, superseded: Address, reason: str
+    ) -> ClusterState:
+        """Restore the current grant in EC2 if this invocation's late call has undone it.
 
-        Nobody else would look there before R080 does: whoever settles it has seen EC2 agree. While
-        the newer move is still under way, its mover is made to call again at the end, and nothing
-        is called here: of two calls under one term, one could land after a later term is settled.
+        The invocation that made the newer move saw its own call succeed, so it does not check EC2
+        again. Without this repair, the address would stay on the wrong node until rule R080 acts.
+
+        If the newer move is still in progress, this method does not call EC2. It extends the
+        deadline instead, which makes the other invocation's confirmation fail, so that the other
+        invocation repeats its call. Two concurrent calls for one term would be unsafe, because the
+        slower call could take effect after a later term is confirmed.
+
+        Args:
+            state: The state on which the superseded move was made.
+            superseded: The address as it was committed for that move.
+            reason: Why the address was granted, for the notification.
+
+        Returns:
+            The newest known state.
         """
         try:
-            found = self.providers[overtaken.kind].locate(overtaken.allocation_id)
+            actual = self.providers[superseded.kind].locate(superseded.allocation_id)
         except Ec2Error as error:
-            fields = build_log_fields(snapshot, overtaken)
+            fields = build_log_fields(state, superseded)
             self.telemetry.error(
                 "Address lookup failed after a late move", error=str(error), **fields
             )
-            return snapshot
-        # What EC2 said stays true enough; the state may change between its read and the commit.
-        for _ in range(COMMITS_TRIED):
-            now = self.store.read(snapshot.cluster_id)
-            address = now.addresses.get(overtaken.resource) if now else None
-            node = now.nodes.get(address.holder or "") if now and address else None
-            if now is None or address is None or node is None:
+            return state
+        # Retry if the state changes between the read and the commit. The location from EC2 is
+        # still recent enough for the retry.
+        for _ in range(MAX_COMMIT_ATTEMPTS):
+            latest = self.store.read(state.cluster_id)
+            address = latest.addresses.get(superseded.resource) if latest else None
+            holder = latest.nodes.get(address.holder or "") if latest and address else None
+            if latest is None or address is None or holder is None:
                 break
-            if self._is_to_call_again(overtaken, address):
-                return self.execute_move(now, address.resource, reason, again=False)
-            if found and found.interface_id == node.interface_id:
-                return now
-            under_way = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
-            next_step = "whoever moves it calls again" if under_way else "it is put back"
-            displaced = _displaced(address, found)
-            if not under_way and self._must_wait(now, displaced):
-                address, next_step = displaced, "it stays there until the service starts again"
-            why = (
-                f"{history.describe_placement(now, address)} under term {address.term}, but a "
-                f"call of term {overtaken.term} ended late and took it away; {next_step}"
+            if self._is_repeat_requested(superseded, address):
+                return self.execute_move(latest, address.resource, reason, may_repair=False)
+            if actual and actual.interface_id == holder.interface_id:
+                return latest
+            is_in_progress = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
+            next_step = "the current move will be repeated" if is_in_progress else "moving it back"
+            displaced = _mark_displaced(address, actual)
+            if not is_in_progress and self._is_move_blocked(latest, displaced):
+                address, next_step = displaced, "it will be moved back when the service restarts"
+            message = (
+                f"{history.describe_placement(latest, address)} under term {address.term}, but a "
+                f"late EC2 call from term {superseded.term} moved it away; {next_step}"
             )
-            again = self._commit_again(now, address, why)
-            if again and under_way:
-                return again
-            if again:
-                return self.execute_move(again, address.resource, "", again=False)
-        return now or snapshot
+            new_state = self._commit_repair(latest, address, message)
+            if new_state and is_in_progress:
+                return new_state
+            if new_state:
+                return self.execute_move(new_state, address.resource, "", may_repair=False)
+        return latest or state
 
-    def restore_address(self, snapshot: ClusterState, resource: str, reason: str) -> ClusterState:
-        """Has EC2 carry out a settled grant once more, since somebody moved the address by hand."""
-        address = snapshot.addresses[resource]
-        holder = snapshot.nodes[address.holder or ""]
-        why = f"{address.ip} goes back to {holder.name}: {reason}"
-        again = self._commit_again(snapshot, address, why)
-        return self.execute_move(again, resource, reason, again=False) if again else snapshot
+    def restore_address(self, state: ClusterState, resource: str, reason: str) -> ClusterState:
+        """Move a settled address back to its holder after it was moved outside of the arbiter.
 
-    def _is_to_call_again(self, mine: Address, now: Address) -> bool:
-        """Whether this very move is still under way, and somebody's late call may be in its way.
-
-        Who resumes a move does so after its deadline, and gives it one that is later by the whole
-        time of a move; who had a late call does so before it.
+        `reason` says where the address was found, for the history and the notification. The result
+        is the new state, or `state` itself after a write conflict.
         """
-        return (now.term, now.phase) == (
-            mine.term,
-            Phase.MOVING,
-        ) and 0 < now.deadline_ms - mine.deadline_ms < self.policy.move_timeout_ms
+        address = state.addresses[resource]
+        holder = state.nodes[address.holder or ""]
+        message = f"{address.ip} is being moved back to {holder.name}: {reason}"
+        moving = self._commit_repair(state, address, message)
+        return self.execute_move(moving, resource, reason, may_repair=False) if moving else state
 
-    def _commit_again(
-        self, snapshot: ClusterState, address: Address, why: str
+    def _is_repeat_requested(self, attempted: Address, stored: Address) -> bool:
+        """Return True if another invocation has asked this invocation to repeat its EC2 call.
+
+        An invocation whose late call may have undone this move asks for that by setting a new
+        deadline before the old deadline has passed. The deadline then grows by less than the move
+        timeout. In contrast, an invocation that takes over the move does so after the old deadline,
+        so the deadline grows by at least the move timeout.
+
+        Args:
+            attempted: The address as this invocation committed it.
+            stored: The address as it is stored now.
+        """
+        return (stored.term, stored.phase) == (
+            attempted.term,
+            Phase.MOVING,
+        ) and 0 < stored.deadline_ms - attempted.deadline_ms < self.policy.move_timeout_ms
+
+    def _commit_repair(
+        self, state: ClusterState, address: Address, message: str
     ) -> ClusterState | None:
-        """The grant in force is to be carried out once more, under its own term."""
-        at_ms = self.clock()
+        """Commit an address as MOVING with a new deadline, keeping its holder and its term.
+
+        `message` is the text of the history entry. The result is the new state, or None after a
+        write conflict.
+        """
+        now_ms = self.clock()
         moving = replace(
-            address, phase=Phase.MOVING, deadline_ms=at_ms + self.policy.move_timeout_ms
+            address, phase=Phase.MOVING, deadline_ms=now_ms + self.policy.move_timeout_ms
         )
         if address.phase is Phase.SETTLED:
-            moving = replace(moving, target_stopped=False)  # It described the previous move.
-        facts = HistoryFacts(node=snapshot.nodes[address.holder or ""].name)
-        line = history.build_entry(snapshot, moving, at_ms, "R031", why, facts=facts)
-        outcome = self.store.write(snapshot, snapshot.with_addresses(moving), entry=line)
+            moving = replace(moving, target_stopped=False)  # The flag was for the previous move.
+        facts = HistoryFacts(node=state.nodes[address.holder or ""].name)
+        entry = history.build_entry(state, moving, now_ms, "R031", message, facts=facts)
+        outcome = self.store.write(state, state.with_addresses(moving), entry=entry)
         if not isinstance(outcome, Committed):
             return None
-        self.telemetry.info("Repairing address", **build_log_fields(snapshot, moving, "R031", why))
+        self.telemetry.info("Repairing address", **build_log_fields(state, moving, "R031", message))
         return outcome.state
 
     # Outbox: a history entry is committed with its state change and stays in the state until it is
     # copied to the history. These methods do not raise StoreError, because a later invocation
-    # copies whatever is left.
+    # copies the remaining entries.
 
     def flush_outbox(self, state: ClusterState, before_ms: float = math.inf) -> ClusterState:
         """Copy the outbox entries made before `before_ms` to the history; return the new state."""
         entries = [entry for entry in state.outbox if entry.at_ms < before_ms]
         return self._remove_from_outbox(state, self.write_history(entries))
 
-    def write_history(self, lines: Collection[HistoryEntry]) -> tuple[int, ...]:
-        """The versions of those lines that are in the history now; the others go on waiting."""
-        told: list[int] = []
-        for line in lines:
+    def write_history(self, entries: Collection[HistoryEntry]) -> tuple[int, ...]:
+        """Append entries to the history, stopping at the first failure.
+
+        Returns:
+            The versions of the entries that were written. A version identifies an outbox entry.
+        """
+        written: list[int] = []
+        for entry in entries:
             try:
-                self.store.append_history(line)
+                self.store.append_history(entry)
             except StoreError as error:
                 self.telemetry.error(
-                    "History write failed; will retry", cluster=line.cluster_id, error=str(error)
+                    "History write failed; will retry", cluster=entry.cluster_id, error=str(error)
                 )
                 break
-            told.append(line.version)
-        return tuple(told)
+            written.append(entry.version)
+        return tuple(written)
 
-    def _remove_from_outbox(self, snapshot: ClusterState, told: Collection[int]) -> ClusterState:
-        """Ends the waiting of lines that were told."""
-        if not told:
-            return snapshot
+    def _remove_from_outbox(self, state: ClusterState, flushed: Collection[int]) -> ClusterState:
+        """Remove the entries with the `flushed` versions from the outbox; return the new state."""
+        if not flushed:
+            return state
         try:
-            self.store.remove_from_outbox(snapshot.cluster_id, told)
+            self.store.remove_from_outbox(state.cluster_id, flushed)
         except StoreError as error:
             self.telemetry.error(
-                "Outbox cleanup failed; will retry", cluster=snapshot.cluster_id, error=str(error)
+                "Outbox cleanup failed; will retry", cluster=state.cluster_id, error=str(error)
             )
-        left = tuple(line for line in snapshot.outbox if line.version not in told)
-        return replace(snapshot, outbox=left)
+        remaining = tuple(entry for entry in state.outbox if entry.version not in flushed)
+        return replace(state, outbox=remaining)
 
 
-def _not_newer(report: NodeReport, known: StaleReport) -> ReportRejected:
-    """Why a report is not taken in: it, or a newer one, came before it.
+def _build_stale_rejection(report: NodeReport, stored: StaleReport) -> ReportRejected:
+    """Return the rejection for a report that is not newer than the node's stored report.
 
-    `duplicate` is the course of things while reports go by two ways; `stale` is not.
+    The reason is `duplicate` if the report is only slightly behind, which is normal because urgent
+    reports are sent via two transports. Otherwise the reason is `stale`, which is not normal.
     """
-    overtaken_by = known.seq - report.seq
-    is_duplicate = report.incarnation == known.incarnation and overtaken_by < MAX_REORDER_DISTANCE
+    distance = stored.seq - report.seq
+    is_duplicate = report.incarnation == stored.incarnation and distance < MAX_REORDER_DISTANCE
     return ReportRejected(
         "duplicate" if is_duplicate else "stale",
         f"report {report.incarnation}.{report.seq} of {report.node_name} is not newer than "
-        f"{known.incarnation}.{known.seq}, which is known",
+        f"{stored.incarnation}.{stored.seq}, which was already received",
     )
 
 
-def _displaced(address: Address, found: Association | None) -> Address:
-    """Return the address as an unfinished move from the place where EC2 has it now."""
-    association_id, interface_id = (found.association_id, found.interface_id) if found else ("", "")
+def _mark_displaced(address: Address, actual: Association | None) -> Address:
+    """Return a copy of the address that is MOVING and has its actual EC2 location recorded.
+
+    `actual` is None if the address is not associated with any network interface.
+    """
     return replace(
         address,
         phase=Phase.MOVING,
-        association_id=association_id,
-        interface_id=interface_id,
+        association_id=actual.association_id if actual else "",
+        interface_id=actual.interface_id if actual else "",
         target_stopped=address.target_stopped and address.phase is Phase.MOVING,
     )
 
 
-def _move(address: Address) -> tuple[int, Phase, int]:
-    """Which move is under way, if one is."""
+def _get_move_id(address: Address) -> tuple[int, Phase, int]:
+    """Return the values that identify one attempt at a move: the term, phase and deadline."""
     return address.term, address.phase, address.deadline_ms

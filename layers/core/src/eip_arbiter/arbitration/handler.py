@@ -1,4 +1,10 @@
-"""The handler for node reports and EC2 instance state changes."""
+"""The Lambda handler of the arbitration function.
+
+The handler receives node reports and EC2 instance state changes, and passes them to `Arbiter`. A
+report is the status message that the agent on each cluster node sends periodically. Reports arrive
+via EventBridge or the function URL, and an urgent report is sent via both. The function URL
+responds with the cluster's state, which tells the node whether it has the floating IP.
+"""
 
 from __future__ import annotations
 
@@ -19,22 +25,24 @@ from eip_arbiter.arbitration.ratelimit import ReportLimiter
 from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.ports import LambdaContext
 
-URL_SOURCE = "the function's URL"
+URL_SOURCE = "the function URL"
+"""The event source that is logged for a rejected request to the function URL."""
 
 
 class ArbitrationHandler:
     """Handles the events of one Lambda execution environment, which has its own rate limiter.
 
     Args:
-        arbiter: The control loop.
-        encode_state: Returns the JSON body with which the function URL responds to a report.
+        arbiter: The control loop that stores each event and moves the floating IPs.
+        encode_state: Converts a cluster's state to the JSON body of a function URL response.
     """
 
     def __init__(
         self, arbiter: Arbiter, encode_state: Callable[[ClusterState], dict[str, Any]]
     ) -> None:
-        self._arbiter, self._encode_state = arbiter, encode_state
-        self._limiter = ReportLimiter(clock=arbiter.clock, tell=arbiter.telemetry.rejected)
+        self._arbiter = arbiter
+        self._encode_state = encode_state
+        self._limiter = ReportLimiter(arbiter.clock, arbiter.telemetry.rejected)
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
         """Handle one EventBridge event or one request to the function URL.
@@ -48,7 +56,7 @@ class ArbitrationHandler:
             StoreError: DynamoDB failed. A report is not retried, because the node's next
                 report replaces it. EC2 sends a state change only once, so those events go to the
                 function `ArbitrationUrgent`, which Lambda retries twice.
-            Ec2Error: EC2 did not describe an instance that reports for the first time.
+            Ec2Error: The EC2 lookup of a node that is not registered yet failed.
         """
         arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())
         if is_url_request(event):
@@ -63,15 +71,22 @@ class ArbitrationHandler:
                 if not self._limiter.should_drop(envelope.report):
                     arbiter.on_report(envelope.report, envelope.sent_at_ms)
         except ReportRejected as rejection:
+            # The source is untrusted input, so escape and truncate it for the log.
             self._log_rejection(rejection, ascii(source)[:120])
         return None
 
     def _respond(self, arbiter: Arbiter, request: dict[str, Any], account: str) -> dict[str, Any]:
-        """Apply a report sent to the function URL, and return the cluster's state or an error."""
+        """Apply a report sent to the function URL, and return the HTTP response.
+
+        The response has status 200 and the cluster's state, or status 400 if the report is
+        rejected. `account` is the ID of the AWS account that the sender must belong to.
+        """
         try:
             envelope = parse_url_request(request, account)
             if self._limiter.should_drop(envelope.report):
-                rate_limited = ReportRejected("rate_limited", "the node reports too often")
+                rate_limited = ReportRejected(
+                    "rate_limited", "the node is sending too many reports"
+                )
                 return build_error_response(rate_limited)
             state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
             return _build_response(200, self._encode_state(state))
@@ -85,6 +100,7 @@ class ArbitrationHandler:
             return build_error_response(rejection)
 
     def _log_rejection(self, rejection: ReportRejected, source: str) -> None:
+        """Log a rejected event, unless too many events from its source have been rejected."""
         if self._limiter.should_log_rejection(source):
             self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)
 

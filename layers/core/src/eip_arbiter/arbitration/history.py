@@ -1,4 +1,9 @@
-"""What is said of a step: the fields of its log line, where an address is, its line of history."""
+"""Builders for history entries, log fields and descriptions of floating IPs ("addresses").
+
+The history is a cluster's audit log in DynamoDB. Each entry describes one step, such as a grant or
+an operator's action. A grant assigns an address to a node, which is called the holder, and
+increases the address's term, which is a counter. Nothing in this module performs I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +20,21 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.ports import DEADLINE_TOO_NEAR
 
-_IN_WORDS = {DEADLINE_TOO_NEAR: "the function had no time left"}
-"""For codes that are not EC2's."""
 ALL_RESOURCES = "*"
-"""The resource of a line of history that is about the whole cluster; no resource has this name."""
+"""The resource name in an entry about the whole cluster. No Pacemaker resource has this name."""
+
+_ERROR_DESCRIPTIONS = {DEADLINE_TOO_NEAR: "the function had no time left"}
+"""Readable text for the arbiter's own error codes. EC2's codes are shown unchanged."""
 
 
 def build_log_fields(
     state: ClusterState, address: Address, rule: str | None = None, details: str | None = None
 ) -> dict[str, str | int | None]:
-    """Return the fields of a log line about an address. The logger omits those that are None.
+    """Return the fields of a log line about an address. The logger omits fields that are None.
 
     Args:
         state: The cluster that the address belongs to.
-        address: The address as the logged step leaves it.
+        address: The address after the step that is being logged.
         rule: The ID of the rule that made the decision.
         details: The rule's explanation, for display only.
     """
@@ -47,79 +53,91 @@ def build_log_fields(
 
 
 def describe_address(address: Address) -> str:
-    """The address as sentences name it."""
+    """Return the IP and its Pacemaker resource name, such as "203.0.113.10 (eip)"."""
     return f"{address.ip} ({address.resource})"
 
 
-def describe_placement(snapshot: ClusterState, address: Address) -> str:
-    """Where an address is, for a sentence."""
+def describe_placement(state: ClusterState, address: Address) -> str:
+    """Return a clause that says where an address is, such as "203.0.113.10 (eip) is on n1"."""
     if address.holder is None:
         return f"{describe_address(address)} is on no node"
-    name = snapshot.nodes[address.holder].name
-    state = "is being moved to" if address.phase is Phase.MOVING else "is on"
-    return f"{describe_address(address)} {state} {name}"
+    node_name = state.nodes[address.holder].name
+    verb = "is being moved to" if address.phase is Phase.MOVING else "is on"
+    return f"{describe_address(address)} {verb} {node_name}"
 
 
 def build_entry(
-    snapshot: ClusterState,
+    state: ClusterState,
     address: Address | None,
     at_ms: int,
     rule: str,
-    text: str,
+    message: str,
     *,
     facts: HistoryFacts = NO_FACTS,
     kind: str = "update",
 ) -> HistoryEntry:
-    """The line of a step that is about to be committed on this snapshot.
+    """Return the history entry for a change that is about to be committed.
+
+    The entry gets the version that the state will have after the commit.
 
     Args:
-        snapshot: what the step rests on; its reports are the line's evidence.
-        address: as the step leaves it, None where the step is about the whole cluster.
-        at_ms: when, by the arbiter's clock.
-        rule: the rule ID or the operator's action.
-        text: what was done and why, for display.
-        facts: the same as fields, for programs.
-        kind: grant or note.
+        state: The state before the change. A summary of its node reports is added as evidence.
+        address: The address after the change, or None if the change affects the whole cluster.
+        at_ms: The time of the change, in milliseconds since the epoch on the arbiter's clock.
+        rule: The ID of the rule, or the name of the operator's action, that caused the change.
+        message: A description of the change and its reason, for display only.
+        facts: The same information as structured fields, for programs.
+        kind: "grant" if the change assigns the address to a node, and "update" otherwise.
     """
     return HistoryEntry(
-        cluster_id=snapshot.cluster_id,
-        version=snapshot.version + 1,
+        cluster_id=state.cluster_id,
+        version=state.version + 1,
         resource=address.resource if address else ALL_RESOURCES,
         term=address.term if address else 0,
         at_ms=at_ms,
         kind=kind,
-        message=text,
-        evidence=build_evidence(snapshot),
+        message=message,
+        evidence=build_evidence(state),
         rule=rule,
         facts=facts,
     )
 
 
 def build_standalone_entry(
-    snapshot: ClusterState, at_ms: int, rule: str, text: str, facts: HistoryFacts = NO_FACTS
+    state: ClusterState, at_ms: int, rule: str, message: str, facts: HistoryFacts = NO_FACTS
 ) -> HistoryEntry:
-    """A line about the whole cluster that tells of no change of its state."""
+    """Return a history entry for a cluster-wide event that does not change the state.
+
+    An alert is such an event. The entry keeps the state's current version, because there is no
+    commit. The arguments are the same as for `build_entry`.
+    """
     return replace(
-        build_entry(snapshot, None, at_ms, rule, text, facts=facts), version=snapshot.version
+        build_entry(state, None, at_ms, rule, message, facts=facts), version=state.version
     )
 
 
-def mark_delayed(entry: HistoryEntry, address: Address, code: str) -> HistoryEntry:
-    """The line of the grant in force says that EC2 did not do it; others stay."""
-    its_own = entry.kind != "update" and (entry.resource, entry.term, entry.at_ms) == (
+def mark_delayed(entry: HistoryEntry, address: Address, error_code: str) -> HistoryEntry:
+    """Return the entry of the address's current grant with a note that the EC2 call failed.
+
+    Any other entry is returned unchanged.
+    """
+    is_current_grant = entry.kind != "update" and (entry.resource, entry.term, entry.at_ms) == (
         address.resource,
         address.term,
         address.changed_at_ms,
     )
-    if not its_own:
+    if not is_current_grant:
         return entry
-    suffix = f" (not done at once: {_IN_WORDS.get(code, code)})"
+    suffix = f" (move delayed: {_ERROR_DESCRIPTIONS.get(error_code, error_code)})"
     facts = replace(entry.facts, reason=entry.facts.reason + suffix)
     return replace(entry, message=entry.message + suffix, facts=facts)
 
 
-def build_evidence(snapshot: ClusterState) -> str:
-    """The reports that were known, by instance id, as JSON for people and machines."""
+def build_evidence(state: ClusterState) -> str:
+    """Return a summary of each node's latest report, as a JSON object keyed by instance ID.
+
+    The summary is stored with a history entry to show what the arbiter knew at that time.
+    """
     return json.dumps(
         {
             node.instance_id: {
@@ -131,10 +149,10 @@ def build_evidence(snapshot: ClusterState) -> str:
                 "healthy": not node.report.failing,
                 "members": node.report.members,
                 "suspects": sorted(node.report.suspects),
-                "resources": {r: s.state for r, s in node.report.resources.items()},
+                "resources": {name: status.state for name, status in node.report.resources.items()},
                 "ec2": node.ec2_event.state if node.ec2_event else None,
             }
-            for node in snapshot.nodes.values()
+            for node in state.nodes.values()
             if node.report
         },
         separators=(",", ":"),

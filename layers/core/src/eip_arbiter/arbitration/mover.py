@@ -1,4 +1,16 @@
-"""The EC2 calls of a move: the only code that changes where an address is."""
+"""The EC2 calls that move a floating IP (an "address") to a node.
+
+The arbiter first commits a grant to DynamoDB. A grant assigns the address to a node, which is
+called the holder, and increases the address's term, which is a counter. The arbiter then uses this
+module, which is the only code that changes the location of an address.
+
+An address is either an Elastic IP or an overlay IP. An overlay IP is a private address that route
+tables send to a node's network interface; its `private_ip_index` is None.
+
+Concurrency contract: a move is reserved for one invocation until `Address.deadline_ms`. After the
+deadline, another invocation may resume the move with a new deadline. EC2 cannot reject an outdated
+call, so this module starts a move only if the slowest possible call would end before the deadline.
+"""
 
 from __future__ import annotations
 
@@ -16,28 +28,39 @@ from eip_arbiter.ports import (
     FloatingIps,
 )
 
-TELLING_MS = 500
-"""What is kept of the function's time for its line in the log."""
+LOGGING_RESERVE_MS = 500
+"""The part of the invocation's time that is reserved for logging the result of an EC2 call."""
 
 RESUMED_CALL_MS = 3_000
-"""The least function time that a resumed move needs for a call, which usually takes 1 s."""
+"""The minimum invocation time that a resumed move needs for a call, which usually takes 1 s."""
 
-LOOK_AGAIN_MS, LEAST_PAUSE_MS = 1_000, 250
-"""DescribeAddresses is eventually consistent: it may still tell of what was before an association.
-What it says against one is asked again after such a pause, or after what is left for one."""
-WAY_OUT_MS = 60_000
-"""After EC2 has failed to move an address for so long, it is taken off its old place first."""
+DESCRIBE_RETRY_DELAY_MS = 1_000
+"""The delay before a lookup is repeated if it contradicts the stored location of an address.
 
-LOOK_MS = 300
-"""What a look takes as a rule."""
+DescribeAddresses is eventually consistent, so the first lookup may show an earlier association.
+"""
 
-TOLD_MS = 15_000
-"""So long after a grant EC2's descriptions tell of what was done under it."""
+MIN_DESCRIBE_RETRY_DELAY_MS = 250
+"""The shortest useful delay. If less time is available, the lookup is not repeated."""
+
+TYPICAL_DESCRIBE_MS = 300
+"""The usual duration of a Describe call."""
+
+TRUST_DESCRIBE_AFTER_MS = 15_000
+"""The time after a grant from which Describe results are assumed to reflect the grant's calls."""
+
+FORCE_DISASSOCIATE_AFTER_MS = 60_000
+"""How long a move must keep failing before the Elastic IP is first detached from its old node."""
 
 
 @dataclass(frozen=True, slots=True)
 class MoveResult:
-    """Where an address is by now, and whether that took a call of ours."""
+    """The result of a successful move.
+
+    Attributes:
+        association: The location of the address after the move.
+        called: True if EC2 was called to move the address, and False if it was already in place.
+    """
 
     association: Association
     called: bool
@@ -45,146 +68,188 @@ class MoveResult:
 
 @dataclass(frozen=True)
 class Mover:
-    """Makes EC2 agree with a grant; `clock` gives milliseconds since the epoch."""
+    """Applies a committed grant in EC2.
+
+    Attributes:
+        providers: The adapter that moves each kind of floating IP, by `Address.kind`.
+        policy: The configured timeouts.
+        clock: Returns the time in milliseconds since the epoch.
+        ends_at_ms: The time at which Lambda ends this invocation, or None if it is unknown. A call
+            must end earlier, because otherwise its failure would never be logged.
+    """
 
     providers: Mapping[str, FloatingIps]
     policy: Policy
     clock: Callable[[], int]
     ends_at_ms: int | None = None
-    """When Lambda ends this invocation: then nobody would say that the address was not moved."""
 
-    def move(self, snapshot: ClusterState, address: Address, *, look: bool) -> MoveResult:
-        """The EC2 calls of a move.
+    def move(self, state: ClusterState, address: Address, *, check_first: bool) -> MoveResult:
+        """Move an address to its holder.
 
         Args:
-            snapshot: The cluster, with the grant in it.
-            address: The grant to carry out.
-            look: Whether an address that is recorded in its place already is looked for first,
-                since EC2 may charge a remap. Not after a move that nobody settled: its call may
-                land at any moment, and a late description may show an association of any age.
+            state: The cluster's state, which contains the committed grant.
+            address: The address to move.
+            check_first: If the state already shows the address on the holder, verify that in EC2
+                and skip the move, because EC2 may charge for a remap. Pass False if the previous
+                move was never confirmed. That move's call could still take effect at any time, and
+                a Describe result could show an association of any age.
 
         Raises:
-            MoveFailedError: EC2 did not do it, or the time left does not cover the call.
+            Ec2Error: The holder cannot receive the address, an EC2 call failed, or there is not
+                enough time left for the call.
         """
-        node = snapshot.nodes[address.holder or ""]
-        lacks = node.interface_problem(address.private_ip_index)
-        if lacks:
-            raise Ec2Error("NoPrivateAddress", f"{node.name} {lacks}", FailureKind.NOT_SENT)
+        node = state.nodes[address.holder or ""]
+        problem = node.interface_problem(address.private_ip_index)
+        if problem:
+            raise Ec2Error("NoPrivateAddress", f"{node.name} {problem}", FailureKind.NOT_SENT)
         private_ip = node.private_ip(address.private_ip_index)
-        recorded_there = address.interface_id == node.interface_id
-        found = self._find(address, private_ip) if look and recorded_there else None
-        if found:
-            return MoveResult(found, called=False)
+        is_on_holder = address.interface_id == node.interface_id
+        current = (
+            self._verify_location(address, private_ip) if check_first and is_on_holder else None
+        )
+        if current:
+            return MoveResult(current, called=False)
         self._check_time_left(address)
         association_id = self._associate(address, node, private_ip)
         return MoveResult(Association(association_id, node.interface_id, private_ip), called=True)
 
     def _associate(self, address: Address, node: Node, private_ip: str) -> str:
-        """The call that moves an address; where EC2 cannot do it for long, its way out of that.
+        """Associate the address with the node, and return the association ID.
 
-        On 1 March 2026 it moved no address off a lost zone for half a day, and let its customers
-        take them off themselves at last. So after a minute every other try begins with that: there
-        may be no time for it after a call that failed. The node before has lost its grant by then,
-        and its service with it. Not where it would leave the very node that it belongs to. What
-        was made free is not taken from anybody: it would be a newer grant's. EC2 refuses that also
-        where the node has an Elastic IP of its own there, which has to go.
+        This is normally a single call. However, on March 1, 2026, EC2 could not move Elastic IPs
+        out of a failed Availability Zone for half a day, and eventually let customers disassociate
+        them instead. So if a move has been failing for a minute, every second attempt disassociates
+        the address first. The disassociation comes first because there may be no time for it after
+        a failed call. By then, the previous node has lost its grant and therefore its service.
+
+        After a disassociation, the call does not allow reassociation, because any association that
+        exists by then could belong to a newer grant. The exception is a node that has its own
+        Elastic IP on the private IP, because EC2 replaces that only if reassociation is allowed.
         """
         interface_id = node.interface_id
-        lasts_ms = self.clock() - address.changed_at_ms
-        # If EC2 refuses or throttles the call, the way out would leave the address with nobody.
-        was_tried = address.denied_term != address.term and not address.throttled
-        could_not = lasts_ms >= WAY_OUT_MS and was_tried
-        # What has no private address is no Elastic IP, whose calls alone failed that day.
-        is_elastic = address.private_ip_index is not None
+        elapsed_ms = self.clock() - address.changed_at_ms
+        # If EC2 denies or throttles the move, a disassociation would leave the address on no node.
+        is_ec2_failure = address.denied_term != address.term and not address.throttled
+        is_stuck = elapsed_ms >= FORCE_DISASSOCIATE_AFTER_MS and is_ec2_failure
+        # Only Elastic IP calls failed in that outage, so overlay IPs are never disassociated.
+        is_elastic_ip = address.private_ip_index is not None
         is_elsewhere = (
-            is_elastic and address.association_id and address.interface_id != interface_id
+            is_elastic_ip and address.association_id and address.interface_id != interface_id
         )
-        place = address.allocation_id, interface_id, private_ip, node.instance_id_if_unambiguous
+        target = address.allocation_id, interface_id, private_ip, node.instance_id_if_unambiguous
         provider = self.providers[address.kind]
-        is_its_turn = lasts_ms // self.policy.move_timeout_ms % 2 == 0
-        if could_not and is_elsewhere and is_its_turn and self._take_off(address):
+        is_even_attempt = elapsed_ms // self.policy.move_timeout_ms % 2 == 0
+        if is_stuck and is_elsewhere and is_even_attempt and self._try_disassociate(address):
             has_own_ip = node.displaced_elastic_ip(address.private_ip_index) is not None
             try:
                 return provider.associate(
-                    *place, allow_reassociation=has_own_ip, trust_describe=True
+                    *target, allow_reassociation=has_own_ip, trust_describe=True
                 )
             except Ec2Error as error:
-                # It may be with this very node, by an earlier call of this move that got no answer.
-                found = self._look(address) if error.code == ALREADY_ASSOCIATED else None
-                if found and (found.interface_id, found.private_ip) == (interface_id, private_ip):
-                    return found.association_id
+                # An earlier call of this move may have succeeded although it got no response.
+                actual = self._locate(address) if error.code == ALREADY_ASSOCIATED else None
+                if actual and (actual.interface_id, actual.private_ip) == (
+                    interface_id,
+                    private_ip,
+                ):
+                    return actual.association_id
                 raise
-        return provider.associate(*place, trust_describe=lasts_ms >= TOLD_MS)
+        return provider.associate(*target, trust_describe=elapsed_ms >= TRUST_DESCRIBE_AFTER_MS)
 
-    def _take_off(self, address: Address) -> bool:
-        """False where the old interface has no tag: that says nothing against the new node."""
-        is_off = True
+    def _try_disassociate(self, address: Address) -> bool:
+        """Remove the address's stored association, and return False if that is not authorized.
+
+        EC2 denies the call if the old network interface lacks the cluster's tag. That error is not
+        raised, because EC2 may still allow the move to the new node.
+
+        Raises:
+            Ec2Error: The call failed for another reason, or no time is left for the association.
+        """
+        is_disassociated = True
         try:
             self.providers[address.kind].disassociate(address.association_id or "")
         except Ec2Error as error:
             if error.code != UNAUTHORIZED:
                 raise
-            is_off = False
+            is_disassociated = False
         self._check_time_left(address)
-        return is_off
+        return is_disassociated
 
-    def _look(self, address: Address, after_ms: int = 0) -> Association | None:
+    def _locate(self, address: Address, delay_ms: int = 0) -> Association | None:
+        """Wait for `delay_ms`, then return the address's association in EC2, if it has any.
+
+        Raises:
+            Ec2Error: The lookup failed or was not started. The kind is THROTTLED or NOT_SENT.
+        """
         self._check_function_time_left(address)
         try:
-            return self.providers[address.kind].locate(address.allocation_id, after_ms)
+            return self.providers[address.kind].locate(address.allocation_id, delay_ms)
         except Ec2Error as error:
             if error.kind is not FailureKind.THROTTLED:
-                # A read changes nothing, and its failure says nothing about the target node.
+                # A failed read has changed nothing, and does not mean that EC2 denies the node.
                 error.kind = FailureKind.NOT_SENT
             raise
 
-    def _find(self, address: Address, private_ip: str) -> Association | None:
-        """The association in its recorded place, if EC2 says that it is there."""
-        pause_ms = 0
+    def _verify_location(self, address: Address, private_ip: str) -> Association | None:
+        """Return the association if EC2 has the address on its stored interface and `private_ip`.
+
+        The result is None otherwise. Describe results can be out of date, so a lookup that shows
+        another location is repeated once if there is enough time.
+        """
+        delay_ms = 0
         for _ in range(2):
-            found = self._look(address, pause_ms)
-            if found and (found.interface_id, found.private_ip) == (
+            actual = self._locate(address, delay_ms)
+            if actual and (actual.interface_id, actual.private_ip) == (
                 address.interface_id,
                 private_ip,
             ):
-                return found
-            pause_ms = self._pause_ms(address)
-            if pause_ms < LEAST_PAUSE_MS:
+                return actual
+            delay_ms = self._compute_describe_delay_ms(address)
+            if delay_ms < MIN_DESCRIBE_RETRY_DELAY_MS:
                 break
         return None
 
-    def _pause_ms(self, address: Address) -> int:
-        """How long to wait before EC2 is asked again, so that the call can still be made after."""
+    def _compute_describe_delay_ms(self, address: Address) -> int:
+        """Return a delay for a second lookup that leaves enough time for the move afterward.
+
+        The result is negative if there is no time for a second lookup.
+        """
         ends_at_ms = address.deadline_ms
         if self.ends_at_ms is not None:
-            ends_at_ms = min(ends_at_ms, self.ends_at_ms - TELLING_MS)
-        left_ms = ends_at_ms - self.policy.ec2_call_ms - self.clock()
-        return min(LOOK_AGAIN_MS, left_ms - LOOK_MS)
+            ends_at_ms = min(ends_at_ms, self.ends_at_ms - LOGGING_RESERVE_MS)
+        available_ms = ends_at_ms - self.policy.ec2_call_ms - self.clock()
+        return min(DESCRIBE_RETRY_DELAY_MS, available_ms - TYPICAL_DESCRIBE_MS)
 
     def _check_time_left(self, address: Address) -> None:
-        """Right before a call that changes EC2: an invocation that stalled must not act late.
+        """Check that an EC2 call would end before the move's deadline and the function's timeout.
+
+        Call this immediately before changing an address. Otherwise an invocation that has stalled
+        could call EC2 after another invocation has taken over.
 
         Raises:
-            MoveFailedError: somebody else may be on it before the call would end.
+            Ec2Error: There is not enough time left.
         """
         if self.clock() + self.policy.ec2_call_ms > address.deadline_ms:
-            # EC2 was not asked, so nothing can land: the next try need not wait for the deadline.
-            text = "the time left does not cover the call"
-            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
+            # NOT_SENT tells the caller that the next attempt need not wait for the deadline.
+            message = "not enough time for the EC2 call before the move's deadline"
+            raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
         self._check_function_time_left(address)
 
     def _check_function_time_left(self, address: Address) -> None:
         """Check that the function will still be running to log the result of an EC2 call.
 
         The first attempt needs time for the slowest possible call, and otherwise leaves the move
-        to a later invocation. A resumed move needs only time for a usual call. Without that, a
-        delay that affects every invocation, such as a slow table, would block the move forever.
+        to a later invocation. A resumed move needs only time for a typical call. Without this
+        exception, a delay that affects every invocation, such as a slow DynamoDB table, would block
+        the move forever.
 
         Raises:
-            MoveFailedError: Lambda might end the function during the call.
+            Ec2Error: Lambda might end the function during the call.
         """
+        # Resuming a move sets a new deadline, which is later than the deadline of the grant.
         is_resumed = address.deadline_ms > address.changed_at_ms + self.policy.move_timeout_ms
-        needed_ms = (RESUMED_CALL_MS if is_resumed else self.policy.ec2_call_ms) + TELLING_MS
+        call_ms = RESUMED_CALL_MS if is_resumed else self.policy.ec2_call_ms
+        needed_ms = call_ms + LOGGING_RESERVE_MS
         if self.ends_at_ms is not None and self.clock() + needed_ms > self.ends_at_ms:
-            text = "the function's time left does not cover the call"
-            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
+            message = "not enough time for the EC2 call before the function times out"
+            raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)

@@ -1,7 +1,8 @@
-"""What is told on the bus, and to people: an address moved, a problem opened or resolved.
+"""The notifications that the arbiter publishes via EventBridge and sends to operators by email.
 
-It is sent after the state has settled: telling must never hurt a move. `events/notifications/` has
-a sample of each kind, and `events/` its schema.
+A notification says that a floating IP has moved, or that a problem has opened or been resolved.
+Notifications are queued and sent after the moves, so that a slow or failed notification can never
+delay a move. `events/notifications/` has a sample of each type, and `events/` has the schemas.
 """
 
 from __future__ import annotations
@@ -12,70 +13,86 @@ from typing import Any, Protocol
 from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, Node
 
 SOURCE = "eip-arbiter"
-"""The `source` of every announcement; nodes cannot use it, their policy names another one."""
+"""The EventBridge `source` of every notification. The nodes' IAM policy does not allow it."""
+
 SCHEMA_VERSION = 3
+"""The version of the format of a notification's `detail`."""
+
+# The values of the EventBridge `detail-type`. The reconciler sends a heartbeat once a minute.
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
+
 EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
-"""Of many moves in a row, people hear of these. The others are `quiet`: on the bus only."""
+"""From the third consecutive failover on, only the failovers with these numbers are emailed.
+
+The others are marked `quiet` and go only to EventBridge, so that operators are not flooded.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """One event: its `detail-type`, and its detail as JSON has it."""
+    """One EventBridge event.
+
+    Attributes:
+        detail_type: The event's `detail-type`, such as `ADDRESS_MOVED`.
+        detail: The event's `detail`, which must be serializable as JSON.
+    """
 
     detail_type: str
     detail: dict[str, Any]
 
 
 class Notifier(Protocol):
-    """Where announcements go. Neither method raises for a service that is out of reach."""
+    """Queues and sends notifications. No method raises an error if AWS is unreachable."""
 
-    def enqueue(self, announcement: Notification) -> None:
-        """Takes one in; nothing is sent yet."""
-        ...
+    def enqueue(self, notification: Notification, /) -> None:
+        """Add a notification to the queue without sending it."""
 
     def flush(self) -> bool:
-        """Sends what was taken in since; False if any of it was lost, which is logged."""
-        ...
+        """Send the queued notifications. Log the failure and return False if any were lost."""
 
 
 def build_move_notification(
-    snapshot: ClusterState, address: Address, came_from: str | None, reason: str
+    state: ClusterState, address: Address, old_interface_id: str | None, reason: str
 ) -> Notification:
-    """The address is settled on another node, or on the same one again.
+    """Return the notification for a floating IP that has moved to a node, or back to its node.
 
     Args:
-        snapshot: the cluster after the settlement.
-        address: the address before the settlement, when the grant was committed.
-        came_from: the interface on which EC2 was last known to have it.
-        reason: why it was granted; empty for a move that was resumed.
+        state: The cluster's state after the move was confirmed.
+        address: The floating IP as it was stored when the move began. Its `holder` is the instance
+            ID of the target node.
+        old_interface_id: The network interface that had the IP before, or None if unknown.
+        reason: Why the IP was moved. Empty if the move was a retry of an earlier decision.
     """
-    before = next((n for n in snapshot.nodes.values() if n.interface_id == came_from), None)
-    holder = snapshot.nodes[address.holder or ""]
-    way = f"from {before.name} to" if before else "to"
-    way = "back to" if before is holder or address.rule == DRIFT_RULE else way
-    reason = reason or "EC2 carried out an earlier decision only now"
-    at_ms, count = snapshot.addresses[address.resource].changed_at_ms, address.consecutive_failovers
-    often = f" It has moved {count} times in a row." if count >= EMAILED_FAILOVER_COUNTS[0] else ""
+    previous = next((n for n in state.nodes.values() if n.interface_id == old_interface_id), None)
+    holder = state.nodes[address.holder or ""]
+    direction = f"from {previous.name} to" if previous else "to"
+    # The drift rule restores an IP that was moved outside of the arbiter.
+    direction = "back to" if previous is holder or address.rule == DRIFT_RULE else direction
+    reason = reason or "an earlier move was delayed and has now completed"
+    confirmed_at_ms = state.addresses[address.resource].changed_at_ms
+    count = address.consecutive_failovers
+    is_flapping = count >= EMAILED_FAILOVER_COUNTS[0]
+    flapping_note = f" It has moved {count} times in a row." if is_flapping else ""
     detail = {
-        "cluster_id": snapshot.cluster_id,
+        "cluster_id": state.cluster_id,
         "resource": address.resource,
         "address": address.ip,
         "address_kind": address.kind,
-        "active_node": _node(holder),
-        "from": _node(before),
+        "active_node": _encode_node(holder),
+        "from": _encode_node(previous),
         "term": address.term,
         "rule": address.rule,
-        "at_ms": at_ms,
-        "duration_ms": at_ms - address.changed_at_ms,
-        "message": f"{snapshot.cluster_id}: {address.ip} moved {way} {holder.name}.",
-        "details": f"Reason: {reason}.{often}",
+        "at_ms": confirmed_at_ms,
+        "duration_ms": confirmed_at_ms - address.changed_at_ms,
+        "message": f"{state.cluster_id}: {address.ip} moved {direction} {holder.name}.",
+        "details": f"Reason: {reason}.{flapping_note}",
         "runbook": "an-address-moved",
     }
-    is_quiet = often and count not in EMAILED_FAILOVER_COUNTS
+    is_quiet = is_flapping and count not in EMAILED_FAILOVER_COUNTS
     return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
 
 
-def _node(node: Node | None) -> dict[str, str] | None:
+def _encode_node(node: Node | None) -> dict[str, str] | None:
+    """Return the JSON object that identifies a node in a notification, or None for no node."""
     return {"node": node.name, "instance_id": node.instance_id} if node else None

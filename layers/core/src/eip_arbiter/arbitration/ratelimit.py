@@ -1,9 +1,12 @@
-"""Which reports are dropped before they cost a call to AWS.
+"""Rate limits that keep one misbehaving node from delaying the failovers of other clusters.
 
-A node that floods the arbiter must not keep other clusters' claims waiting. The memory is one
-environment's own, which sees a part of a flood only: so what counts is how many reports a node has
-sent meanwhile, by their numbers, not how many came here. What was dropped is told with its number,
-now and then: a line for each report would cost more than to take it in.
+`ReportLimiter` drops excess node reports before they cause any AWS call. `DescribeBackoff` limits
+how often an instance is looked up in EC2. Both are keyed by instance ID, because that is the only
+identifier in a report that a node cannot choose. Both keep their data in memory, so each Lambda
+execution environment has its own limits. Neither is thread-safe.
+
+The agent on each node numbers its reports. The incarnation identifies one run of the agent, and
+`seq` counts the reports of that run. All times are in milliseconds since the epoch.
 """
 
 from __future__ import annotations
@@ -14,98 +17,134 @@ from typing import Any
 
 from eip_contract.report import NodeReport, ReportRejected
 
-PER_SECOND, BURST = 5.0, 300.0
-"""An agent sends four reports a second for half a minute at the most, and one a second then. A
-queue that stood for a minute hands all of them over at once."""
-OUT_OF_ORDER = 3
-"""What a report counts for that does not follow another one of the same start.
+TOKENS_PER_SECOND = 5.0
+"""The refill rate of a token bucket. An agent sends at most four reports per second."""
 
-Of a node that always sends the same one, an environment whose writes are throttled takes two a
-second: that must be more than what is allowed.
+BUCKET_CAPACITY = 300.0
+"""The size of a token bucket, which allows for a backlog of one minute that arrives all at once.
+
+An agent sends four reports per second for at most 30 s, and one per second after that.
 """
-TELL_MS = 10_000
-MOST_SENDERS = 10_000
 
-Tell = Callable[[str, str], None]
-"""Takes the reason and a sentence."""
+OUT_OF_ORDER_TOKENS = 3
+"""The cost of a report that is repeated, is out of order, or has a different incarnation.
+
+If a node repeats one report endlessly, an execution environment whose writes are throttled handles
+only two reports per second. Those two must cost more than `TOKENS_PER_SECOND`.
+"""
+
+DROP_LOG_INTERVAL_MS = 10_000
+"""How often a sender's drops are logged. Logging each drop would cost more than the report."""
+
+MAX_BUCKETS = 10_000
+"""The number of senders that `ReportLimiter` tracks, which bounds its memory."""
+
+MIN_BACKOFF_MS = 5_000
+"""The initial delay between two EC2 lookups of an instance."""
+
+MAX_BACKOFF_MS = 300_000
+"""The longest delay between two EC2 lookups of a registered node."""
+
+MAX_UNREGISTERED_BACKOFF_MS = 60_000
+"""The longest delay for an unregistered node. It is shorter because the tag may be added soon."""
+
+BACKOFF_RESET_MS = 2 * MAX_BACKOFF_MS
+"""The time without a lookup after which the delay returns to `MIN_BACKOFF_MS`."""
+
+MAX_TRACKED_INSTANCES = 1_000
+"""The number of instances that `DescribeBackoff` tracks, which bounds its memory."""
 
 
 @dataclass
-class _Sender:
-    """What is known of a sender: what it may send, as of when, its newest, and what was dropped."""
+class _TokenBucket:
+    """The rate limit state of one sender.
 
-    left: float
-    at_ms: int
-    newest: tuple[int, int] | None = None
-    dropped: int = 0
-    told_ms: int = 0
+    Attributes:
+        tokens: The number of tokens that were available at `updated_at_ms`.
+        updated_at_ms: The time of the last refill.
+        last_report: The (incarnation, seq) that the next report is compared with, if any.
+        drop_count: The number of events that were dropped since `logged_at_ms`.
+        logged_at_ms: The time at which drops were last logged.
+    """
+
+    tokens: float
+    updated_at_ms: int
+    last_report: tuple[int, int] | None = None
+    drop_count: int = 0
+    logged_at_ms: int = 0
 
 
 @dataclass
 class ReportLimiter:
-    """Decides by the envelope alone; `clock` gives milliseconds since the epoch."""
+    """Limits the rate of each node's reports with a token bucket, without calling AWS.
+
+    Attributes:
+        clock: Returns the current time.
+        log_rejection: Called with a reason code and a message to log a summary of dropped events.
+        _buckets: The bucket of each sender, ordered from least to most recently used.
+    """
 
     clock: Callable[[], int]
-    tell: Tell
-    _senders: dict[str, _Sender] = field(default_factory=dict)
+    log_rejection: Callable[[str, str], None]
+    _buckets: dict[str, _TokenBucket] = field(default_factory=dict)
 
     def should_drop(self, report: NodeReport) -> bool:
-        """Whether this report is dropped."""
-        sender = self._sender(report.instance_id)
-        before, current = sender.newest, (report.incarnation, report.seq)
-        sent = 1 if before is None else OUT_OF_ORDER
-        if before and before[0] == report.incarnation:
-            sent = report.seq - before[1] if before < current else OUT_OF_ORDER
-            # After a delayed report, the next one would otherwise count for all those in between.
-            current = max(before, current)
-        sender.newest = current
-        return self._is_too_much(sender, sent, f"reports of {report.instance_id}")
+        """Count a report against its node's limit, and return True if the limit is exceeded.
+
+        One execution environment sees only a part of a flood. A report therefore costs one token
+        for each report that the node has sent since the last report seen here, as shown by `seq`.
+        """
+        bucket = self._get_bucket(report.instance_id)
+        previous, current = bucket.last_report, (report.incarnation, report.seq)
+        cost = 1 if previous is None else OUT_OF_ORDER_TOKENS
+        if previous and previous[0] == report.incarnation:
+            cost = report.seq - previous[1] if previous < current else OUT_OF_ORDER_TOKENS
+            # Keep the highest `seq`. Otherwise, after a delayed report, the next report would be
+            # charged again for all the reports in between.
+            current = max(previous, current)
+        bucket.last_report = current
+        return self._charge(bucket, cost, f"reports of {report.instance_id}")
 
     def should_log_rejection(self, source: str) -> bool:
-        """Whether one more rejected event of this source has a line of its own."""
-        return not self._is_too_much(self._sender(source), 1, f"rejected events of {source}")
+        """Count a rejected event against its source's limit; return True if it may be logged."""
+        return not self._charge(self._get_bucket(source), 1, f"rejected events of {source}")
 
-    def _sender(self, name: str) -> _Sender:
-        """The one that was silent longest is forgotten."""
-        sender = self._senders.pop(name, None) or _Sender(BURST, self.clock())
-        if len(self._senders) >= MOST_SENDERS:
-            del self._senders[next(iter(self._senders))]
-        self._senders[name] = sender
-        return sender
+    def _get_bucket(self, sender: str) -> _TokenBucket:
+        """Return a sender's bucket or a new full bucket, evicting the least recently used."""
+        bucket = self._buckets.pop(sender, None) or _TokenBucket(BUCKET_CAPACITY, self.clock())
+        if len(self._buckets) >= MAX_BUCKETS:
+            del self._buckets[next(iter(self._buckets))]
+        self._buckets[sender] = bucket
+        return bucket
 
-    def _is_too_much(self, sender: _Sender, sent: int, what: str) -> bool:
-        now = self.clock()
-        # Clocks of environments step back as well.
-        earned = max(0, now - sender.at_ms) * PER_SECOND / 1000
-        left = sender.left + earned - sent
-        sender.left, sender.at_ms = min(BURST, max(0.0, left)), now
-        if left >= 0.0:
+    def _charge(self, bucket: _TokenBucket, cost: int, description: str) -> bool:
+        """Take `cost` tokens from a bucket, and return True if the bucket had too few.
+
+        Drops are counted and logged periodically. `description` names the events in that message.
+        """
+        now_ms = self.clock()
+        # The elapsed time can be negative, because the clock can step backward.
+        refill = max(0, now_ms - bucket.updated_at_ms) * TOKENS_PER_SECOND / 1000
+        balance = bucket.tokens + refill - cost
+        bucket.tokens, bucket.updated_at_ms = min(BUCKET_CAPACITY, max(0.0, balance)), now_ms
+        if balance >= 0.0:
             return False
-        sender.dropped += 1
-        if not 0 <= now - sender.told_ms < TELL_MS:
-            sentence = f"{sender.dropped} {what} dropped: more than {PER_SECOND:g} a second"
-            self.tell("rate_limited", sentence)
-            sender.dropped, sender.told_ms = 0, now
+        bucket.drop_count += 1
+        if not 0 <= now_ms - bucket.logged_at_ms < DROP_LOG_INTERVAL_MS:
+            limit = f"more than {TOKENS_PER_SECOND:g} a second"
+            self.log_rejection(
+                "rate_limited", f"{bucket.drop_count} {description} dropped: {limit}"
+            )
+            bucket.drop_count, bucket.logged_at_ms = 0, now_ms
         return True
 
 
-# How often EC2 is asked about one instance, whatever that instance says in its reports.
-#
-# A node chooses its cluster id, its name and its incarnation, but not its instance id, so the limit
-# goes by the instance. The memory is one environment's own.
-
-FIRST_PAUSE_MS, REFUSED_MS, LONGEST_PAUSE_MS = 5_000, 60_000, 300_000
-"""`REFUSED_MS` is the longest pause for a node that is not registered: a tag may come late."""
-QUIET_MS = 2 * LONGEST_PAUSE_MS
-"""After so long without a lookup the pause begins at its shortest again."""
-MOST_INSTANCES = 1_000
-
-
 class NotTaggedError(ReportRejected):
-    """The instance does not belong to the cluster that its report names.
+    """The instance is not tagged for the cluster that its report names.
 
-    `tagged_for`: the cluster that EC2 says it belongs to, "" without a tag, None where EC2 does not
-    know the instance, or no interface of it.
+    Attributes:
+        tagged_for: The cluster in the instance's tag, or "" if the instance has no cluster tag.
+            None if EC2 did not find the instance or its network interface.
     """
 
     def __init__(self, message: str, tagged_for: str | None) -> None:
@@ -115,76 +154,94 @@ class NotTaggedError(ReportRejected):
 
 @dataclass(frozen=True, slots=True)
 class _Lookup:
-    """The last lookup of an instance, the pause after it, and what came of it.
+    """The most recent EC2 lookup of an instance.
 
-    `answered`: whether EC2 answered; `tagged_for`: the cluster that it named then, if any.
+    Attributes:
+        started_at_ms: The time of the lookup.
+        backoff_ms: The delay before the next lookup is allowed.
+        has_response: True if EC2 responded.
+        tagged_for: The cluster that the instance was tagged for, if the lookup showed that.
+        rejection: The error with which the node's report was rejected, if it was rejected.
     """
 
-    at_ms: int
-    pause_ms: int
-    answered: bool = False
+    started_at_ms: int
+    backoff_ms: int
+    has_response: bool = False
     tagged_for: str | None = None
-    refusal: ReportRejected | None = None
+    rejection: ReportRejected | None = None
 
 
 @dataclass
 class DescribeBackoff:
-    """The last lookup of each instance, the newest last. Times are the arbiter's, in ms."""
+    """Applies exponential backoff to the EC2 lookups that an instance's reports trigger.
 
-    _last: dict[str, _Lookup] = field(default_factory=dict)
+    Call `begin_lookup` for an unregistered node, or `may_refresh` and `record_lookup` for a
+    registered node. If EC2 responds, call `record_success` or `record_rejection`.
+
+    Attributes:
+        _lookups: The most recent lookup of each instance by instance ID, oldest first.
+    """
+
+    _lookups: dict[str, _Lookup] = field(default_factory=dict)
 
     def may_refresh(self, report: NodeReport, now_ms: int) -> bool:
-        """Whether a registered node may be looked up again, since its agent started anew.
+        """Return True if a registered node may be looked up in EC2 again.
 
-        The pause doubles with each lookup, whatever came of it, so that a change of incarnation is
-        no way around it. Nothing waits for it: the watch compares each node every minute.
+        The delay doubles even after a successful lookup, so a node cannot bypass the backoff by
+        changing its incarnation. A long delay is harmless, because the reconciler function also
+        refreshes every node once a minute.
         """
-        last = self._last.get(report.instance_id)
-        return last is None or not 0 <= now_ms - last.at_ms < last.pause_ms
+        last = self._lookups.get(report.instance_id)
+        return last is None or not 0 <= now_ms - last.started_at_ms < last.backoff_ms
 
-    def begin(self, report: NodeReport, now_ms: int) -> None:
-        """Notes that EC2 is asked now.
+    def begin_lookup(self, report: NodeReport, now_ms: int) -> None:
+        """Record the start of a lookup for an unregistered node, unless it is too early.
 
-        A node that is not registered where EC2 says that it belongs, or of which EC2 could not
-        tell, is asked about again after the shortest pause: its claims wait for that.
+        The shortest delay applies if EC2 did not respond last time, or if the instance was tagged
+        for the report's cluster. Such a node is probably legitimate, and it cannot get a floating
+        IP until it is registered.
 
         Raises:
-            ReportRejected: during the pause, with the reason of the last refusal, or with
-                `describe_backoff` where there was none.
+            ReportRejected: The delay has not passed. The error is the previous lookup's rejection,
+                or has the reason `describe_backoff` if there was no rejection.
         """
         instance_id = report.instance_id
-        last = self._last.get(instance_id)
+        last = self._lookups.get(instance_id)
         if last is not None:
-            pause_ms = min(last.pause_ms, REFUSED_MS)
-            if not last.answered or last.tagged_for == report.cluster_id:
-                pause_ms = FIRST_PAUSE_MS
-            if 0 <= now_ms - last.at_ms < pause_ms:
-                raise last.refusal or ReportRejected(
+            backoff_ms = min(last.backoff_ms, MAX_UNREGISTERED_BACKOFF_MS)
+            if not last.has_response or last.tagged_for == report.cluster_id:
+                backoff_ms = MIN_BACKOFF_MS
+            if 0 <= now_ms - last.started_at_ms < backoff_ms:
+                raise last.rejection or ReportRejected(
                     "describe_backoff",
-                    f"EC2 was asked about {instance_id} a moment ago; it is asked again within "
-                    f"{pause_ms // 1000} s",
+                    f"{instance_id} was looked up in EC2 recently; the next lookup is allowed "
+                    f"within {backoff_ms // 1000} s",
                 )
-        self.refresh(report, now_ms)
+        self.record_lookup(report, now_ms)
 
-    def refresh(self, report: NodeReport, now_ms: int) -> None:
-        """Notes that EC2 is asked now, whatever the pause; see `may_refresh`."""
-        last = self._last.pop(report.instance_id, None)
-        pause_ms = FIRST_PAUSE_MS
-        if last and last.answered and 0 <= now_ms - last.at_ms < QUIET_MS:
-            pause_ms = min(2 * last.pause_ms, LONGEST_PAUSE_MS)
-        if len(self._last) >= MOST_INSTANCES:
-            del self._last[next(iter(self._last))]
-        self._last[report.instance_id] = _Lookup(now_ms, pause_ms)
+    def record_lookup(self, report: NodeReport, now_ms: int) -> None:
+        """Record the start of a lookup, and set the delay before the next lookup.
 
-    def taken_in(self, report: NodeReport) -> None:
-        """EC2 says that the instance belongs where its report says."""
-        self._answered(report, tagged_for=report.cluster_id)
+        The delay doubles if the previous lookup was recent and got a response. Otherwise it resets.
+        """
+        last = self._lookups.pop(report.instance_id, None)
+        backoff_ms = MIN_BACKOFF_MS
+        if last and last.has_response and 0 <= now_ms - last.started_at_ms < BACKOFF_RESET_MS:
+            backoff_ms = min(2 * last.backoff_ms, MAX_BACKOFF_MS)
+        if len(self._lookups) >= MAX_TRACKED_INSTANCES:
+            del self._lookups[next(iter(self._lookups))]
+        self._lookups[report.instance_id] = _Lookup(now_ms, backoff_ms)
 
-    def refused(self, report: NodeReport, refusal: ReportRejected) -> None:
-        """Keeps why the report was refused, for those that come during the pause."""
-        named = refusal.tagged_for if isinstance(refusal, NotTaggedError) else None
-        self._answered(report, tagged_for=named, refusal=refusal)
+    def record_success(self, report: NodeReport) -> None:
+        """Record that the lookup found the instance tagged for the report's cluster."""
+        self._record_response(report, tagged_for=report.cluster_id)
 
-    def _answered(self, report: NodeReport, **what: Any) -> None:
-        last = self._last[report.instance_id]
-        self._last[report.instance_id] = replace(last, answered=True, **what)
+    def record_rejection(self, report: NodeReport, rejection: ReportRejected) -> None:
+        """Record a rejection, so that reports during the delay are rejected with the same error."""
+        tagged_for = rejection.tagged_for if isinstance(rejection, NotTaggedError) else None
+        self._record_response(report, tagged_for=tagged_for, rejection=rejection)
+
+    def _record_response(self, report: NodeReport, **fields: Any) -> None:
+        """Mark the instance's current lookup as complete, and set these `_Lookup` fields."""
+        last = self._lookups[report.instance_id]
+        self._lookups[report.instance_id] = replace(last, has_response=True, **fields)
