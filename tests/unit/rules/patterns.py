@@ -111,10 +111,10 @@ class _Region:
     def locate(self, _allocation: str, _after_ms: int = 0) -> Association | None:
         return Association("eipassoc-1", self.where, "10.0.0.1") if self.where else None
 
-    def node(self, instance: str) -> tuple[str, Node]:
+    def describe_node(self, instance: str) -> tuple[str, Node]:
         return "web", Node(instance, f"eni-{instance[-1]}", (f"10.0.0.{instance[-1]}",))
 
-    def addresses(self, _cluster: str) -> tuple[Address, ...]:
+    def describe_addresses(self, _cluster: str) -> tuple[Address, ...]:
         return (Address("eip", "eipalloc-1", "203.0.113.1"),)
 
     def __getattr__(self, _name: str) -> Any:
