@@ -296,6 +296,11 @@ class Allowance(Enum):
     )
 
     # More than one move for a fault.
+    UNREPORTED_START = Terms(
+        _SIM, 2,
+        "the service started, without a claim, just after its node reported it as stopped",
+        "for {} s after the node reported the service as stopped",
+    )
     PACEMAKER_MOVE = Terms(
         _SIM, 60,
         "the IP followed a healthy service that Pacemaker itself stopped",

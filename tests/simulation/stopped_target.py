@@ -4,13 +4,18 @@ No EC2 call by the arbiter moves an IP from a node that is serving to a node tha
 "stopped" before the call was decided. A call is decided by the commit that starts or resumes its
 move. The first node must be serving both then and when the call takes effect, because the arbiter
 cannot withdraw a call. Manual moves are exempt: they are for services outside Pacemaker.
+
+The arbiter cannot know about a start that happens just after the node reported "stopped". The
+allowance `UNREPORTED_START` covers that race.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from lab.limits import Allowance
 from simulation import truth
 from simulation.ec2 import Landing
 from simulation.product import Address
@@ -30,11 +35,14 @@ class CallDecision:
         at: The time of the commit, in seconds since the start of the run.
         resource: The resource whose IP is to be moved.
         protected: The nodes from which the call must not take the IP.
+        reported_stopped_at: By node key, when the arbiter received the node's newest report, if
+            that report has the resource as stopped.
     """
 
     at: float
     resource: str
     protected: tuple[Node, ...]
+    reported_stopped_at: dict[str, float]
 
 
 def record_decision(watch: Watch, old: Address, after: Address) -> None:
@@ -42,14 +50,20 @@ def record_decision(watch: Watch, old: Address, after: Address) -> None:
     is_new_attempt = after.term != old.term or after.deadline_ms > old.deadline_ms
     if after.holder is None or not is_new_attempt:
         return
-    last_report = watch.heard.get(after.holder)
-    state = last_report.report.resources.get(after.resource) if last_report else None
+    target = watch.node(after.holder)
+    nodes = watch.cluster_of(target).nodes
+    reported_stopped_at = {
+        node.key: received.at
+        for node in nodes
+        if (received := watch.heard.get(node.instance_id))
+        and (resource := received.report.resources.get(after.resource))
+        and resource.state == "stopped"
+    }
     protected: tuple[Node, ...] = ()
-    if state and state.state == "stopped" and after.rule != MANUAL_MOVE:
-        nodes = watch.cluster_of(watch.node(after.holder)).nodes
+    if target.key in reported_stopped_at and after.rule != MANUAL_MOVE:
         protected = tuple(node for node in nodes if truth.runs(node, after.resource))
     decisions = watch.call_decisions.setdefault((after.allocation_id, after.term), [])
-    decisions.append(CallDecision(watch.now, after.resource, protected))
+    decisions.append(CallDecision(watch.now, after.resource, protected, reported_stopped_at))
 
 
 def no_move_from_serving_to_stopped(watch: Watch, landing: Landing) -> str | None:
@@ -62,5 +76,8 @@ def no_move_from_serving_to_stopped(watch: Watch, landing: Landing) -> str | Non
         return None
     for node in decision.protected:
         if node.interface_id == landing.before.interface_id and truth.runs(node, decision.resource):
+            report_age = decision.at - decision.reported_stopped_at.get(node.key, -math.inf)
+            if watch.allowances.covers(Allowance.UNREPORTED_START, report_age):
+                continue
             return f"{decision.resource} left {node.key}, which serves it, for a stopped node"
     return None
