@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Transform: AWS::Serverless-2016-10-31
 Description: >-
-  EIP Arbiter: keeps an Elastic IP on the node that Pacemaker made active, arbitrated from the region.
+  EIP Arbiter: a Lambda control plane that keeps a floating IP on the active node of a Pacemaker cluster.
 
 Metadata:
   AWS::ServerlessRepo::Application:
@@ -16,41 +16,41 @@ Metadata:
     Labels: [elastic-ip, floating-ip, failover, high-availability, pacemaker, corosync, multi-az]
 
 Parameters:
-  # Every value within the bounds keeps the timing rule of docs/timing.md.
-  # CloudFormation refuses a value outside them before anything changes.
+  # Every value within these bounds satisfies the timing rule in docs/timing.md. CloudFormation rejects other
+  # values before it changes anything.
   DriftSeconds:
     Type: Number
     Default: 15
     MinValue: 15
     MaxValue: 300
-    Description: Seconds after a move in which the arbiter ignores a node that reports its address as missing
+    Description: Seconds after a move during which the arbiter ignores a node's report that its floating IP is missing
   LogRetentionDays:
     Type: Number
     Default: 30
     AllowedValues: [1, 3, 5, 7, 14, 30, 60, 90, 180, 365]
-    Description: Days to keep the functions' logs
+    Description: Number of days to retain the Lambda function logs
   NotifyEmail:
     Type: String
     Default: ""
     AllowedPattern: "|[^@ ]+@[^@ ]+"
-    Description: Email address that gets every move, every problem and every alarm. Empty for none
+    Description: Email address to notify of every move, problem and alarm. Leave empty for no email subscription
   RunbookUrl:
     Type: String
     Default: ""
     AllowedPattern: "|https?://[!$-~]+"
-    MaxLength: 120 # an alarm's text has 1,024 characters
-    Description: URL of your copy of docs/runbook.md. Alerts link to its sections. If empty, they name the section
+    MaxLength: 120  # Alarm descriptions include this URL and are limited to 1,024 characters.
+    Description: URL of your copy of docs/runbook.md, which alerts link to. If empty, alerts give only the section name
 
   EnableOverlayIps:
     Type: String
     Default: "false"
     AllowedValues: ["true", "false"]
-    Description: Whether the functions move overlay IPs as well - routes in tagged route tables
+    Description: Whether to also manage overlay IPs, which are moved by changing routes in tagged route tables
   RouteTablesRole:
     Type: String
     Default: ""
     AllowedPattern: "(arn:aws[a-z-]*:iam::[0-9]{12}:role/[!-~]+)?"
-    Description: ARN of a role in the account that owns the route tables of a shared VPC. The functions change routes by this role
+    Description: For a shared VPC, the ARN of a role in the account that owns the route tables. The functions assume this role to change routes
 
   EnableFunctionUrl:
     Type: String
@@ -67,7 +67,7 @@ Parameters:
     Type: Number
     Default: 512
     AllowedValues: [512, 1769, 3008]
-    Description: Memory of the per-minute check in MB, which also sets its CPU. 512 is enough for 4,000 clusters
+    Description: Memory in MB for the reconciler, which checks all clusters every minute. More memory also provides more CPU. 512 is enough for 4,000 clusters
 
 Conditions:
   HasEmail: !Not [!Equals [!Ref NotifyEmail, ""]]
@@ -86,7 +86,8 @@ Globals:
     Timeout: 9
     Layers: [!Ref Contract, !Ref Core, !Ref Vendor]
     LoggingConfig:
-      # START, END and REPORT lines are billed by the byte and said nothing in most invocations.
+      # The WARN level omits Lambda's START, END and REPORT lines, which are billed by the byte and are rarely
+      # useful.
       LogFormat: JSON
       SystemLogLevel: WARN
       ApplicationLogLevel: INFO
@@ -106,7 +107,9 @@ Resources:
     Type: AWS::Events::EventBus
     Properties:
       Name: !Ref AWS::StackName
-      # Many roles have events:PutEvents on every bus, and the arbiter believes an event's source.
+      # The arbiter trusts an event's source field, and many roles have events:PutEvents on every bus. This
+      # policy therefore allows only the stack's functions, and instances that use their own ARN in the
+      # source.
       Policy:
         Version: "2012-10-17"
         Statement:
@@ -114,7 +117,7 @@ Resources:
             Effect: Deny
             Principal: "*"
             Action: events:PutEvents
-            # Spelled out, because the bus and the roles name each other.
+            # The ARN is built by hand to avoid a circular dependency between the bus and the roles.
             Resource: &BusArn !Sub arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:event-bus/${AWS::StackName}
             Condition:
               "Null": {"ec2:SourceInstanceARN": "true"}
@@ -131,7 +134,7 @@ Resources:
                 events:source: "eip-arbiter.node/${ec2:SourceInstanceARN}"
 
   AlertTopic:
-    # Mails for people: each move, each problem and each alarm. Programs listen on the bus.
+    # Sends an email for each move, problem and alarm. Programs should use the event bus instead.
     Type: AWS::SNS::Topic
     Properties:
       DisplayName: EIP Arbiter
@@ -175,38 +178,39 @@ Resources:
         - {AttributeName: sk, KeyType: RANGE}
       TimeToLiveSpecification: {AttributeName: ttl, Enabled: true}
 
-  # Without names of their own, the layers of every stack of the account would be one `Core`.
+  # The layer names include the stack name. Otherwise, all stacks in the account would publish versions of the
+  # same layers.
   Contract:
     Type: AWS::Serverless::LayerVersion
     Properties:
-      Description: The wire contract between nodes and the control plane
+      Description: Message formats shared by the nodes and the control plane
       LayerName: !Sub ${AWS::StackName}-contract
       ContentUri: layers/contract
       CompatibleRuntimes: [python3.13]
       CompatibleArchitectures: [arm64]
-      RetentionPolicy: Delete  # a function keeps the code of its layers
+      RetentionPolicy: Delete  # Functions keep working after their layer version is deleted.
     Metadata: {BuildMethod: makefile, BuildArchitecture: arm64}
 
   Core:
     Type: AWS::Serverless::LayerVersion
     Properties:
-      Description: The decision, its state and its moves
+      Description: Control plane code for failover decisions, state storage and IP moves
       LayerName: !Sub ${AWS::StackName}-core
       ContentUri: layers/core
       CompatibleRuntimes: [python3.13]
       CompatibleArchitectures: [arm64]
-      RetentionPolicy: Delete  # a function keeps the code of its layers
+      RetentionPolicy: Delete  # Functions keep working after their layer version is deleted.
     Metadata: {BuildMethod: makefile, BuildArchitecture: arm64}
 
   Vendor:
     Type: AWS::Serverless::LayerVersion
     Properties:
-      Description: Third-party packages, from the lock
+      Description: Third-party packages at the versions in the lock file
       LayerName: !Sub ${AWS::StackName}-vendor
       ContentUri: layers/vendor
       CompatibleRuntimes: [python3.13]
       CompatibleArchitectures: [arm64]
-      RetentionPolicy: Delete  # a function keeps the code of its layers
+      RetentionPolicy: Delete  # Functions keep working after their layer version is deleted.
     Metadata: {BuildMethod: makefile, BuildArchitecture: arm64}
 
   Arbitration:
@@ -214,13 +218,13 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/arbitration
-      Description: Node reports in, at most one move of each address out
+      Description: Processes node reports from EventBridge and moves floating IPs
       Role: !GetAtt ArbitrationRole.Arn
       LoggingConfig: {LogGroup: !Ref ArbitrationLogs}
       ReservedConcurrentExecutions: !If [HasReservedConcurrency, !Ref ReservedConcurrency, !Ref AWS::NoValue]
       EventInvokeConfig:
-        # An old report is worth nothing: the next one says everything again. Lambda's first retry
-        # would come after a minute.
+        # An old report is useless, because the next report contains the node's full state again. Retries are
+        # disabled because Lambda would wait a minute before the first retry.
         MaximumEventAgeInSeconds: 60
         MaximumRetryAttempts: 0
         DestinationConfig:
@@ -237,28 +241,28 @@ Resources:
             DeadLetterConfig: {Arn: !GetAtt DeadLetters.Arn}
 
   ArbitrationUrgent:
-    # What Arbitration does, for what must not wait behind the reports that come by EventBridge, however
-    # many these are: what nodes send to the URL below, and EC2's own events. Those are rare and nobody
-    # repeats them, so an error of DynamoDB must not lose one: Lambda invokes again after one minute and
-    # after two more. As part of Arbitration they would share its settings with the reports, each of which
-    # would come again too. A word that comes so late still counts for a node that has been silent since.
+    # Runs the same code as Arbitration for input that must not queue behind the reports from EventBridge: the
+    # reports that nodes send to the function URL, and EC2 state-change events. EC2 sends each event only
+    # once, so a DynamoDB error must not lose it. Lambda therefore retries after one minute and again after
+    # two more. Retry settings apply to a whole function, so in Arbitration they would also retry every failed
+    # report. A late EC2 event is still useful if the node has not reported since.
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/arbitration
-      Description: Arbitration for what is urgent - calls by nodes, and EC2's state changes
-      # The same code makes the same calls, and writes the same log.
+      Description: Processes urgent node reports and EC2 state changes, and moves floating IPs
+      # Both functions run the same code, so they share a role and a log group.
       Role: !GetAtt ArbitrationRole.Arn
       LoggingConfig: {LogGroup: !Ref ArbitrationLogs}
       EventInvokeConfig:
-        # Both waits, three invocations and some slack.
+        # Allows for both retry delays, three invocations and a margin.
         MaximumEventAgeInSeconds: 300
         MaximumRetryAttempts: 2
         DestinationConfig:
           OnFailure: {Type: SQS, Destination: !GetAtt DeadLetters.Arn}
       Events:
         InstanceState:
-          # EC2's own events come on the default bus only.
+          # EC2 sends its events only to the default event bus.
           Type: EventBridgeRule
           Properties:
             Pattern:
@@ -269,8 +273,9 @@ Resources:
             DeadLetterConfig: {Arn: !GetAtt DeadLetters.Arn}
 
   ArbitrationUrl:
-    # An alarm's reports come by here as well, and are answered with the state: neither EventBridge nor
-    # Lambda's asynchronous queue is between a node and its grant then. Only who signs may call.
+    # Nodes send urgent reports to this URL as well as to EventBridge, and the response contains the cluster
+    # state. A failover then depends on neither EventBridge nor Lambda's asynchronous queue. Requests must be
+    # signed with IAM credentials.
     Type: AWS::Lambda::Url
     Condition: HasFunctionUrl
     Properties:
@@ -282,14 +287,14 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/reconciler
-      Description: Each minute, finds the problems of each cluster and tells people when one begins or ends
+      Description: Checks all clusters every minute and sends an alert when a problem opens or resolves
       Role: !GetAtt ReconcilerRole.Arn
       MemorySize: !Ref ReconcilerMemory
-      # It looks at one cluster after the other. A move that it carries on is bounded by the move's
-      # own deadline and EC2's client time-outs, not by this.
+      # The reconciler checks the clusters one after another. A move that it resumes is limited by the move's
+      # own deadline and the EC2 client's timeouts, not by this timeout.
       Timeout: 55
       LoggingConfig: {LogGroup: !Ref ReconcilerLogs}
-      # The next minute looks again.
+      # Retries are unnecessary because the schedule runs again in a minute.
       EventInvokeConfig: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 0}
       Events:
         EachMinute:
@@ -303,10 +308,10 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/api
-      Description: "The operator's manual invoke: a verb in, an answer in words out"
+      Description: Runs operator commands from the CLI, the dashboard or a direct invocation
       Role: !GetAtt ApiRole.Arn
-      Timeout: 25  # it waits up to 15 s for the outcome of an order
-      MemorySize: 1769  # a whole core: a person waits, and what takes less time costs no more
+      Timeout: 25  # The function waits up to 15 s for the outcome of a failover request.
+      MemorySize: 1769  # One full vCPU, because a user is waiting. The shorter run time offsets the cost.
       LoggingConfig: {LogGroup: !Ref ApiLogs}
 
   Dashboard:
@@ -314,9 +319,9 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/dashboard
-      Description: The dashboard's custom widget
+      Description: Renders the custom widget on the CloudWatch dashboard
       Role: !GetAtt DashboardRole.Arn
-      MemorySize: 1769  # as Api
+      MemorySize: 1769  # One full vCPU, for the same reason as in Api.
       Environment:
         Variables:
           API_FUNCTION_ARN: !GetAtt Api.Arn
@@ -411,7 +416,7 @@ Resources:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
                     events:detail-type: Address Moved
-                  # ForAllValues is true of an absent key.
+                  # ForAllValues is also true if a key is absent, so both keys are required.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - &PublishAlertStatement
                 Effect: Allow
@@ -423,7 +428,7 @@ Resources:
             Version: "2012-10-17"
             Statement:
               - Effect: Allow
-                # EC2 knows no resource for these two.
+                # These actions do not support resource-level permissions.
                 Action: [ec2:DescribeAddresses, ec2:DescribeInstances]
                 Resource: "*"
               - &MoveStatement
@@ -447,7 +452,8 @@ Resources:
                 - Effect: Allow
                   Action: [ec2:ReplaceRoute, ec2:CreateRoute]
                   Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/*
-                  # A policy cannot ask for a destination: the function changes declared ones only.
+                  # IAM has no condition key for a route's destination. The function itself changes only the
+                  # routes that the tags declare.
                   Condition: {"Null": {"aws:ResourceTag/eip-arbiter:routes": "false"}}
                 - !Ref AWS::NoValue
               - &RoutesRoleStatement !If
@@ -491,7 +497,8 @@ Resources:
                     events:detail-type: [Address Moved, Problem Opened, Problem Resolved, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - *PublishAlertStatement
-        # The arbitration function's own: it compares the same tags, and a dry run answers for its moves.
+        # The reconciler has the same EC2 permissions as the arbitration function, because it reads the same
+        # tags and its dry runs must predict whether that function's moves would succeed.
         - *AddressesPolicy
 
   ApiRole:
@@ -520,7 +527,7 @@ Resources:
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              # It registers nobody, so it describes no instance.
+              # The API function does not register nodes, so it does not need ec2:DescribeInstances.
               - Effect: Allow
                 Action: ec2:DescribeAddresses
                 Resource: "*"
@@ -548,7 +555,8 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:BatchGetItem, dynamodb:GetItem, dynamodb:Query]
                 Resource: !GetAtt Table.Arn
-              # For the zones of the nodes. EC2 knows no resource for it.
+              # Used to show each node's Availability Zone. This action does not support resource-level
+              # permissions.
               - Effect: Allow
                 Action: ec2:DescribeInstances
                 Resource: "*"
@@ -556,6 +564,7 @@ Resources:
   OperatorPolicy:
     Type: AWS::IAM::ManagedPolicy
     Properties:
+      # Changing the description replaces the policy, and existing roles would keep the old policy.
       Description: What a person needs for the command eip-arbiter and for the dashboard with its buttons
       PolicyDocument:
         Version: "2012-10-17"
@@ -576,7 +585,7 @@ Resources:
             Effect: Allow
             Action: logs:StartQuery
             Resource: [!GetAtt ArbitrationLogs.Arn, !GetAtt ApiLogs.Arn, !GetAtt ReconcilerLogs.Arn]
-          # These know no resource.
+          # These actions do not support resource-level permissions.
           - Sid: ReadMetricsAndQueryResults
             Effect: Allow
             Action: [cloudwatch:GetMetricData, cloudwatch:ListMetrics, logs:GetQueryResults, logs:StopQuery]
@@ -585,6 +594,7 @@ Resources:
   NodePolicy:
     Type: AWS::IAM::ManagedPolicy
     Properties:
+      # Changing the description replaces the policy, and existing roles would keep the old policy.
       Description: What a cluster node may do; attach it to the instances' role
       PolicyDocument:
         Version: "2012-10-17"
@@ -597,14 +607,15 @@ Resources:
               ForAllValues:StringEquals:
                 events:source: "eip-arbiter.node/${ec2:SourceInstanceARN}"
                 events:detail-type: "Node Report"
-              # ForAllValues is true of an absent key.
+              # ForAllValues is also true if a key is absent, so both keys are required.
               "Null": {"events:source": "false", "events:detail-type": "false"}
           - Sid: ReadState
             Effect: Allow
             Action: dynamodb:GetItem
             Resource: !GetAtt Table.Arn
-          # Lambda tells the function who signed. A session of this role that is no instance's could bear
-          # an instance's name, so the keys must be an instance's own.
+          # The function identifies a node by the caller identity that Lambda passes to it. Another session of
+          # the same role could use an instance ID as its session name, so the credentials must have been
+          # issued to an instance.
           - Sid: InvokeFunctionUrl
             Effect: Allow
             Action: lambda:InvokeFunctionUrl
@@ -612,8 +623,8 @@ Resources:
             Condition:
               StringEquals: {"lambda:FunctionUrlAuthType": AWS_IAM}
               "Null": {"ec2:SourceInstanceARN": "false"}
-          # Since October 2025 a URL asks for both. By the API the payload would be the node's own, and
-          # with it whatever identity it likes.
+          # Since October 2025, a function URL also requires lambda:InvokeFunction. Direct invocation must not
+          # be allowed, because the node would then control the whole payload and could forge its identity.
           - Sid: InvokeOnlyViaFunctionUrl
             Effect: Allow
             Action: lambda:InvokeFunction
@@ -622,15 +633,17 @@ Resources:
               Bool: {"lambda:InvokedViaFunctionUrl": "true"}
               "Null": {"ec2:SourceInstanceARN": "false"}
 
-  # Alarms are about the arbiter itself. An alarm cannot name a cluster, so the problems of clusters are events and
-  # mails. Each alarm says what is so, what to type and where the runbook says more.
+  # These alarms monitor the arbiter itself. An alarm cannot name the affected cluster, so cluster problems
+  # are sent as events and emails instead. Each description states the problem, a command to run and the
+  # runbook section.
   ReconcilerAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub
         - >-
-          The per-minute check does not run, or does not reach all clusters, so nobody is told of their problems.
-          Its log says why: EC2 or DynamoDB does not answer, or there are too many clusters for ReconcilerMemory.
+          The reconciler is not running or is not checking every cluster, so cluster problems may go
+          unreported. Check its log for the cause. Either EC2 or DynamoDB is not responding, or
+          ReconcilerMemory is too low for the number of clusters.
           Run: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}the-per-minute-check-fails
@@ -644,7 +657,7 @@ Resources:
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
       EvaluationPeriods: 3
-      # That nobody looks is no calm.
+      # Missing data means that the reconciler is not running.
       TreatMissingData: breaching
       AlarmActions: &Notify [!Ref AlertTopic]
       OKActions: *Notify
@@ -654,9 +667,9 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          An event or a mail could not be sent, so you may have missed a problem or a move. The move itself is
-          not affected. The log line "Notification was not sent" has the whole event, and the
-          history has every move.
+          An event or email could not be sent, so you may have missed a problem or a move. Moves are not
+          affected. The log entry "Notification was not sent" contains the full event, and the cluster history
+          lists every move.
           Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-lost
@@ -668,7 +681,7 @@ Resources:
       Period: 60
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
-      # A data point that comes a minute or two late is seen too.
+      # Three periods are evaluated, so that a data point that arrives a minute or two late still counts.
       EvaluationPeriods: 3
       DatapointsToAlarm: 1
       TreatMissingData: notBreaching
@@ -680,15 +693,16 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          The arbitration function fails. Addresses stay where they are, and there is no failover. Read its last ERROR
-          lines: SettingsError names a wrong parameter, a DynamoDB error is a throttled or unreachable table. A timeout
-          has no level: search for record.status = "timeout", which means a slow AWS API.
+          The arbitration function is failing. Floating IPs stay where they are and cannot fail over. Check
+          the latest ERROR log entries. A SettingsError names an invalid parameter, and a DynamoDB error means
+          that the table is throttled or unreachable. To find timeouts, which indicate a slow AWS API, search
+          for record.status = "timeout".
           Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}the-arbitration-function-fails
         - *Runbook
       Metrics:
-        - {Id: all, Label: Errors of both functions that arbitrate, Expression: reports + urgent}
+        - {Id: all, Label: Errors of both arbitration functions, Expression: reports + urgent}
         - Id: reports
           ReturnData: false
           MetricStat:
@@ -722,22 +736,24 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          An event was given up, because its function failed or could not be invoked. The messages in the
-          dead-letter queue say which and why. Fix the cause, then purge the queue. You do not need to redrive reports:
-          the next one contains everything again.
+          An event was sent to the dead-letter queue because its function failed or could not be invoked. The
+          messages in the queue contain the event and the error. Fix the cause, then purge the queue. You do
+          not need to redrive node reports, because each report replaces the previous one.
           Run: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-is-in-the-dead-letter-queue
         - *Runbook
       Namespace: AWS/SQS
-      # What comes, not what lies there: a queue that nobody has purged must not hide the next one.
+      # The alarm counts new messages instead of the queue's depth, so that old messages that were not purged
+      # cannot hide a new one.
       MetricName: NumberOfMessagesSent
       Dimensions: [{Name: QueueName, Value: !GetAtt DeadLetters.QueueName}]
       Statistic: Sum
       Period: 60
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
-      # SQS counts late for a queue that was asleep, as this one is by nature: up to 15 minutes.
+      # This queue is normally inactive, and SQS can delay the metrics of an inactive queue by up to 15
+      # minutes.
       EvaluationPeriods: 30
       DatapointsToAlarm: 1
       TreatMissingData: notBreaching
@@ -749,15 +765,15 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          Lambda had no capacity for some reports, so failovers may be late. The account's concurrent executions or
-          those of ReservedConcurrency are used up. Find out which function uses them (Lambda, account-level metrics),
-          and ask AWS for a higher quota: a new account has 10.
+          Lambda throttled some node reports, so failovers may be delayed. The account's concurrency quota or
+          the ReservedConcurrency limit has been reached. Use Lambda's account-level metrics to find the
+          function that is using the concurrency, and request a higher quota. New accounts have a quota of 10.
           Run: aws lambda get-account-settings --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}lambda-is-throttled
         - *Runbook
       Metrics:
-        - {Id: all, Label: Throttles of both functions that arbitrate, Expression: reports + urgent}
+        - {Id: all, Label: Throttles of both arbitration functions, Expression: reports + urgent}
         - Id: reports
           ReturnData: false
           MetricStat:
@@ -791,21 +807,23 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          A function failed for an event, or an event was not delivered. The first is the usual case, and
-          one error is enough (ArbitrationErrorsAlarm needs two minutes of them): search the log of the arbitration function
-          for ERROR lines and timeouts. If there are none, see which metric it is. AsyncEventsDropped alone: the event
-          was too old, see ThrottledAlarm. The others: somebody changed a role or a policy, so deploy the stack again.
+          A function failed to process an event, or an event was not delivered. A single function error
+          triggers this alarm, unlike ArbitrationErrorsAlarm, so first check the arbitration log for errors
+          and timeouts. If there are none, check the metrics. AsyncEventsDropped alone means that the event
+          expired; see ThrottledAlarm. Any other metric means that a role or policy was changed; redeploy the
+          stack.
           Run: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}an-event-was-dropped
         - *Runbook
-      # The sum of what only AWS sees. Unlike the queue's own metric, these do not sleep.
-      # AsyncEventsDropped counts an event whose last attempt failed, too: for Arbitration, which is not
-      # retried, each error.
+      # The alarm sums the failures that only AWS can observe. Unlike the queue's metric, these metrics are
+      # not delayed after inactivity. AsyncEventsDropped also counts events whose last attempt failed.
+      # Arbitration has no retries, so each of its errors counts.
       Metrics:
-        # Most of these have no data most of the time. AWS documents that + takes that as 0, and not what SUM does.
+        # These metrics usually have no data. The expression uses + because AWS documents that + treats
+        # missing data as 0, and does not document that for SUM.
         - Id: all
-          Label: Events that were given up
+          Label: Dropped or undelivered events
           Expression: dropped + droppedStates + undelivered + undeliveredStates + reports + states
         - Id: dropped
           ReturnData: false
@@ -881,9 +899,9 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          The arbiter has rejected reports in each of the last five minutes. It ignores at least one node, which can
-          neither keep nor get an address. The WARNING lines in the log of the arbitration function say which node and
-          why. The dashboard shows the same reasons.
+          The arbiter has rejected node reports in each of the last five minutes. It is ignoring at least one
+          node, which can neither keep nor receive a floating IP. The WARNING entries in the arbitration log
+          give the node and the reason. The dashboard also shows the reasons.
           Run: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}a-nodes-reports-are-rejected
@@ -895,7 +913,8 @@ Resources:
       Period: 60
       ComparisonOperator: GreaterThanThreshold
       Threshold: 0
-      # One that was delivered twice is rejected as stale, and is no trouble.
+      # Five consecutive periods are required, because an occasional report that is delivered twice is
+      # rejected as stale and is harmless.
       EvaluationPeriods: 5
       TreatMissingData: notBreaching
       AlarmActions: *Notify
@@ -904,7 +923,7 @@ Resources:
   CloudWatchDashboard:
     Type: AWS::CloudWatch::Dashboard
     Properties:
-      # Dashboards are the account's, whatever the region.
+      # Dashboard names are global within an account, so the name includes the region.
       DashboardName: !Sub ${AWS::StackName}-${AWS::Region}
       DashboardBody: !Sub |
         {
@@ -920,57 +939,57 @@ Resources:
                 ["EipArbiter/${AWS::StackName}", "AtRisk", "Stack", "${AWS::StackName}", {"label": "at risk"}],
                 ["EipArbiter/${AWS::StackName}", "Unchecked", "Stack", "${AWS::StackName}", {"label": "not checked"}]]}},
             {"type": "metric", "x": 8, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Moves, failed moves and refused split-brains", "region": "${AWS::Region}",
+              "title": "Moves, failed moves and split-brain detections", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"Moves\"', 'Sum', 60)", "label": "moves"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"MoveFailed\"', 'Sum', 60)", "label": "failed"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"SplitBrain\"', 'Sum', 60)", "label": "split-brain"}]
               ]}},
             {"type": "metric", "x": 16, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Reports: invocations, errors, rejected", "region": "${AWS::Region}",
+              "title": "Node reports: invocations, errors and rejections", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
-                ["AWS/Lambda", "Invocations", "FunctionName", "${Arbitration}", {"label": "by EventBridge"}],
-                ["AWS/Lambda", "Invocations", "FunctionName", "${ArbitrationUrgent}", {"label": "by the function's URL"}],
-                ["AWS/Lambda", "Errors", "FunctionName", "${Arbitration}", {"label": "errors, by EventBridge"}],
-                ["AWS/Lambda", "Errors", "FunctionName", "${ArbitrationUrgent}", {"label": "errors, by the function's URL"}],
+                ["AWS/Lambda", "Invocations", "FunctionName", "${Arbitration}", {"label": "via EventBridge"}],
+                ["AWS/Lambda", "Invocations", "FunctionName", "${ArbitrationUrgent}", {"label": "via function URL"}],
+                ["AWS/Lambda", "Errors", "FunctionName", "${Arbitration}", {"label": "errors via EventBridge"}],
+                ["AWS/Lambda", "Errors", "FunctionName", "${ArbitrationUrgent}", {"label": "errors via function URL"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Reason} MetricName=\"RejectedReports\"', 'Sum', 60)", "label": "rejected"}]
               ]}},
             {"type": "log", "x": 0, "y": 21, "width": 24, "height": 9, "properties": {
-              "title": "Decisions: what, why, which rule and term", "region": "${AWS::Region}", "view": "table",
+              "title": "Recent decisions and errors", "region": "${AWS::Region}", "view": "table",
               "query": "SOURCE '${ArbitrationLogs}' | SOURCE '${ApiLogs}' | SOURCE '${ReconcilerLogs}' | filter ispresent(rule) or level = 'ERROR' or record.status in ['timeout', 'error', 'failure'] | fields @timestamp, cluster, rule, term, coalesce(message, type) as event, coalesce(details, error, record.status) as explanation, address, coalesce(node, active_node) as node_name | sort @timestamp desc | limit 50"}}
           ]
         }
 
 Outputs:
-  # What is exported cannot be replaced while another stack imports it.
+  # An exported value cannot change while another stack imports it.
   BusName:
-    Description: "Event bus for the nodes' reports: `bus` in the agent's settings"
+    Description: "Event bus that receives node reports. Use it for the agent's `bus` setting"
     Value: !Ref Bus
     Export: {Name: !Sub '${AWS::StackName}-BusName'}
   TableName:
-    Description: "State table: `table` in the agent's settings"
+    Description: "DynamoDB table that stores the cluster state. Use it for the agent's `table` setting"
     Value: !Ref Table
     Export: {Name: !Sub '${AWS::StackName}-TableName'}
   FunctionUrl:
-    Description: "Second path for urgent reports: `function_url` in the agent's settings"
+    Description: "Function URL that receives urgent reports. Use it for the agent's `function_url` setting"
     Value: !If [HasFunctionUrl, !GetAtt ArbitrationUrl.FunctionUrl, none]
     Export: {Name: !Sub '${AWS::StackName}-FunctionUrl'}
   NodePolicyArn:
-    Description: Managed policy for the role of the cluster's instances
+    Description: Managed policy to attach to the IAM role of the cluster nodes
     Value: !Ref NodePolicy
     Export: {Name: !Sub '${AWS::StackName}-NodePolicyArn'}
   AlertTopicArn:
-    Description: SNS topic with a mail for every move and every problem, and with the alarms
+    Description: SNS topic that receives a notification for every move, problem and alarm
     Value: !Ref AlertTopic
   OperatorPolicyArn:
-    Description: Managed policy for the people who operate the clusters
+    Description: Managed policy for operators who use the CLI and the dashboard
     Value: !Ref OperatorPolicy
   ArbitrationFunction:
-    Description: Function that decides and moves addresses. Its log has every decision
+    Description: Lambda function that decides failovers and moves floating IPs. It logs every decision
     Value: !Ref Arbitration
   ApiFunction:
-    Description: Function that takes the operator commands
+    Description: Lambda function that runs operator commands
     Value: !Ref Api
   DashboardUrl:
-    Description: Dashboard of all clusters
+    Description: URL of the CloudWatch dashboard that shows all clusters
     Value: !Sub https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
