@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.dashboard.pages import Dashboard, picture
+from eip_arbiter.dashboard.pages import Dashboard, render_diagram
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import CheckResult
 from integration.arbitration.test_races import Meanwhile, long_running
@@ -114,7 +114,7 @@ def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     state = unfinished.snapshot
     health = board.checker.check_cluster(state, CheckResult())
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
-    assert f"and has {unfinished.public_ip}. n2" in str(picture(health, nodes, {}))
+    assert f"and has {unfinished.public_ip}. n2" in str(render_diagram(health, nodes, {}))
 
 
 @pytest.mark.parametrize("metadata_shows_it", [True, False])

@@ -158,7 +158,7 @@ def test_the_question_stays_dark_and_can_be_answered_with_a_thumb(
     browser.get(f"{demo}?theme=dark")
     _, other = active_node(browser)
     press(browser, f"Switch over to {other}")
-    awaits(browser, "connections break")
+    awaits(browser, "connections will drop")
     assert browser.execute_script(SHADE) == "rgb(15, 27, 42)"
     no, yes = browser.find_elements(By.TAG_NAME, "button")
     assert (no.text, yes.text) == ("No", "Yes")

@@ -104,7 +104,7 @@ def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
             "outcome"
         ]
     assert answers == {"pause": "paused", "switchover": "accepted"}
-    offered = re.findall(r'"verb&quot;: &quot;(\w+)', widget(calm).replace("{&quot;", '"'))
+    offered = re.findall(r'"action&quot;: &quot;(\w+)', widget(calm).replace("{&quot;", '"'))
     assert {"cancel", "resume"} <= set(offered)
 
 
@@ -174,7 +174,7 @@ def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
     memory = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
     memory.save_check(cluster.id, CheckResult({"eip": word}, alerts={known.key: AlertState(known)}))
     page = shown(board, cluster)
-    assert 'n2 cannot take over.</b><span class="dim"> For 5 min.<' in page
+    assert 'n2 cannot take over.</b><span class="dim"> Started 5 min ago.<' in page
     assert (
         "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation." in page
     )

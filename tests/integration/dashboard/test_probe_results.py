@@ -50,17 +50,17 @@ def test_the_page_has_the_probes_word(
 ) -> None:
     local.settle_on_n1(cluster)
     seen()
-    assert "has not looked since the move" in page(), "the node before may still answer"
+    assert "has no result since the move" in page(), "the node before may still answer"
     local.wait(60)
     seen()
     local.wait(10)
-    assert "It answered the external probe 10 s ago." in page()
+    assert "The external probe succeeded 10 s ago." in page()
     seen(REFUSED)
     local.wait(50)
-    assert "It has not answered the external probe for " in page()
+    assert "The external probe has failed for " in page()
     assert REFUSED in page()
     local.wait(600)
-    assert "The external probe last looked 10 min ago" in page()
+    assert "The external probe last ran 10 min ago" in page()
     local.wait(86_400)
     assert "No external probe" in page()
 

@@ -11,8 +11,11 @@ from typing import Any
 
 import pytest
 from eip_arbiter.dashboard.components import STYLE
-from eip_arbiter.dashboard.pages import FEW, MOST_ROWS
-from eip_arbiter.dashboard.pages import labels as labels_of_nodes
+from eip_arbiter.dashboard.pages import (
+    MAX_EXPANDED_HEALTHY_CLUSTERS,
+    MAX_OVERVIEW_CLUSTERS,
+    build_node_labels,
+)
 from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
@@ -107,9 +110,9 @@ def test_what_is_ok_is_folded_away_only_where_there_is_much_of_it() -> None:
         nodes = page(fleet(*reads)).root.walk()
         return ["open" in node.attributes for node in nodes if node.tag == "details"]
 
-    assert folds(*ill(), *well(FEW)) == []
-    assert folds(*ill(), *well(FEW + 1)) == [False]
-    assert folds(*well(FEW + 1)) == [True], "nothing else is there to see"
+    assert folds(*ill(), *well(MAX_EXPANDED_HEALTHY_CLUSTERS)) == []
+    assert folds(*ill(), *well(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [False]
+    assert folds(*well(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [True], "nothing else is there to see"
 
 
 def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_limit() -> None:
@@ -124,9 +127,9 @@ def test_300_clusters_with_long_names_are_light_and_any_number_stays_below_the_l
         return len(json.dumps(many.render({}, f"{ARN}-Dashboard")).encode())
 
     assert weighs(300) < LIGHT
-    assert weighs(MOST_ROWS + 100) < LAMBDAS_LIMIT / 4
+    assert weighs(MAX_OVERVIEW_CLUSTERS + 100) < LAMBDAS_LIMIT / 4
     assert "100 more clusters are not shown" in text(
-        page(fleet(*map(long, range(MOST_ROWS + 100))))
+        page(fleet(*map(long, range(MAX_OVERVIEW_CLUSTERS + 100))))
     )
 
 
@@ -180,7 +183,10 @@ def test_the_question_of_a_switchover_says_what_is_true_now() -> None:
 
 def test_a_move_and_a_pause_are_told_as_such_and_can_be_ended() -> None:
     chat, wiki = PAGES["chat"], PAGES["wiki"]
-    assert "chat: the service is being moved to n2 at an operator's request. For 9 s." in text(chat)
+    assert (
+        "chat: the service is being moved to n2 at an operator's request. Started 9 s ago."
+        in text(chat)
+    )
     assert actions(chat)["Cancel the move"][0]["action"] == "cancel"
     assert "paused until 14:00 UTC. Paused by alice: “kernel update”." in text(wiki)
     assert actions(wiki)["Resume now"][0]["action"] == "resume"
@@ -192,7 +198,7 @@ def test_a_cluster_that_is_down_offers_the_cure_and_says_what_that_does() -> Non
     assert list(offered)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]
     request, question = offered["Force a failover to n2"]
     assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
-    assert "lifts the bans, failures and standby of n2, and starts the service" in question
+    assert "clear bans, failures and standby mode on n2 and start the service" in question
     (typed,) = [node.content() for node in PAGES["mail"].root.walk() if node.tag == "code"]
     assert typed.startswith("eip-arbiter failover mail --to n2 --force --stack ")
 
@@ -200,11 +206,11 @@ def test_a_cluster_that_is_down_offers_the_cure_and_says_what_that_does() -> Non
 def test_the_last_move_is_told_by_its_stages() -> None:
     steps = [node.content() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
     assert steps[:5] == [
-        "2026-11-22 12:28:56 UTClast report of n1",
-        "+3.90 sn2 asked for the address",
-        "+0.04 sdecided",
-        "+0.03 sEC2 moved it",
-        "+0.10 sn2 runs eip",
+        "2026-11-22 12:28:56 UTClast report from n1",
+        "+3.90 sn2 requested the IP",
+        "+0.04 smove approved",
+        "+0.03 sIP moved in EC2",
+        "+0.10 seip started on n2",
     ]
 
 
@@ -221,10 +227,10 @@ def picture(clusters: Clusters, wanted: str = "") -> str:
 def test_the_picture_says_in_words_what_it_shows() -> None:
     assert picture(moved()) == (
         "n1 in eu-central-1a: not running eip. "
-        "n2 in eu-central-1b: running eip, and has 203.0.113.10. n1 and n2 reach each other."
+        "n2 in eu-central-1b: running eip, and has 203.0.113.10. n1 and n2 can reach each other."
     )
-    assert picture(fleet(*ill()), "payments").endswith("n1 and n2 do not reach each other.")
-    assert picture(fleet(*ill()), "mail").endswith("n1 and n2 do not reach each other.")
+    assert picture(fleet(*ill()), "payments").endswith("n1 and n2 cannot reach each other.")
+    assert picture(fleet(*ill()), "mail").endswith("n1 and n2 cannot reach each other.")
 
 
 @pytest.mark.parametrize("count", [3, 6])
@@ -272,7 +278,7 @@ def test_a_cluster_that_there_is_not_is_no_error(wanted: Any) -> None:
 def test_nodes_go_without_their_domain_and_no_two_share_a_label() -> None:
     def called(*names: str) -> list[str]:
         nodes = [waits(number, node_name=name) for number, name in enumerate(names, 1)]
-        return list(labels_of_nodes(nodes).values())
+        return list(build_node_labels(nodes).values())
 
     assert called("a.example", "b.example") == ["a", "b"]
     assert called("a.one", "a.two") == ["a.one", "a.two"]
@@ -299,7 +305,7 @@ def test_no_text_of_a_node_or_a_person_is_ever_markup(said: str) -> None:
 
 def palette(theme: str) -> dict[str, str]:
     (block,) = re.findall(rf"(?:^|}})\.{re.escape(theme)}{{(--[^}}]*)", STYLE)
-    return dict(re.findall(r"--(\w+):(#[0-9a-f]{6})", block))
+    return dict(re.findall(r"--([\w-]+):(#[0-9a-f]{6})", block))
 
 
 def luminance(colour: str) -> float:
@@ -311,13 +317,14 @@ def luminance(colour: str) -> float:
 
 INKS = [
     (ink, back)
-    for ink in ("ink", "dim", "good", "warn", "bad", "blue")
-    for back in ("back", "soft")
+    for ink in ("text", "dim", "good", "warn", "bad", "accent")
+    for back in ("background", "surface")
 ]
 
 
 @pytest.mark.parametrize(
-    ("theme", "pair"), list(itertools.product(("eip", "eip.dark"), [*INKS, ("on", "blue")]))
+    ("theme", "pair"),
+    list(itertools.product(("eip", "eip.dark"), [*INKS, ("on-accent", "accent")])),
 )
 def test_every_colour_can_be_read_in_light_and_dark(theme: str, pair: tuple[str, str]) -> None:
     one, other = sorted(luminance(palette(theme)[name]) for name in pair)

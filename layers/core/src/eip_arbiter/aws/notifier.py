@@ -1,7 +1,10 @@
-"""Announcements as events on the stack's bus, and as mails by its topic.
+"""Sends notifications as events to the stack's EventBridge bus and as emails via its SNS topic.
 
-The functions write the mails themselves: a rule's template gives no subject, and one quoted line.
-What was not taken is counted and logged in full, so that nothing is lost silently.
+A notification announces a move of a floating IP, a problem that has opened or resolved, or a
+heartbeat. The functions format and publish the emails themselves, because an EventBridge rule with
+an input template cannot set a subject and produces only a single quoted line.
+
+A notification that cannot be sent is counted and logged in full, so that it is not lost silently.
 """
 
 from __future__ import annotations
@@ -28,53 +31,68 @@ from eip_arbiter.text import build_command, defang_links
 if TYPE_CHECKING:
     from mypy_boto3_events import EventBridgeClient
 
-LONGEST_SUBJECT = 99
-"""https://docs.aws.amazon.com/sns/latest/api/API_Publish.html"""
+MAX_SUBJECT_CHARS = 99
+"""The longest subject that SNS accepts: https://docs.aws.amazon.com/sns/latest/api/API_Publish.html"""
 
 
 class AwsNotifier:
-    """Implements `announcing.Announcer`; the clients' time-outs and retries bound `send`."""
+    """The `Notifier` implementation for EventBridge and SNS.
+
+    Notifications are queued in memory until `flush` is called. The timeouts and retry limits of the
+    AWS clients limit how long `flush` can take.
+    """
 
     def __init__(self, events: EventBridgeClient, settings: Settings, telemetry: Telemetry) -> None:
         self._events, self._settings, self._telemetry = events, settings, telemetry
-        self._waiting: list[Notification] = []
+        self._queue: list[Notification] = []
 
     @cached_property
     def sns(self) -> Any:
-        """Made for the first mail, so that no move waits for it."""
+        """Return the SNS client. It is created on first use, so that it never delays a move."""
         return boto3.client("sns", config=EVENTS_CONFIG)
 
-    def enqueue(self, announcement: Notification) -> None:
-        """Takes one in."""
-        self._waiting.append(announcement)
+    def enqueue(self, notification: Notification) -> None:
+        """Queue a notification for the next `flush`."""
+        self._queue.append(notification)
 
     def flush(self) -> bool:
-        """One PutEvents for each, and one Publish unless it is quiet. The bus alone counts."""
-        waiting, self._waiting = self._waiting, []
-        return all([self._send(each) for each in waiting])  # noqa: C419 - each one is tried
+        """Send all queued notifications, and return True if EventBridge accepted all of them.
 
-    def _send(self, announcement: Notification) -> bool:
-        kind, settings = announcement.detail_type, self._settings
-        detail = {"schema_version": SCHEMA_VERSION, **announcement.detail}
-        cluster_id, is_taken = detail.get("cluster_id", ""), False
-        if cluster_id:
-            detail |= {name: defang_links(detail[name]) for name in ("message", "details")}
-            detail.setdefault(
-                "command", build_command(cluster_id, {"action": "history"}, settings.cli_options)
-            )
-        entry: Any = {"Source": SOURCE, "DetailType": kind, "Detail": json.dumps(detail)}
+        A failed email does not affect the result. Failed notifications are not queued again.
+        """
+        notifications, self._queue = self._queue, []
+        # The results are collected first, so that a failure does not skip later notifications.
+        results = [self._send(notification) for notification in notifications]
+        return all(results)
+
+    def _send(self, notification: Notification) -> bool:
+        """Send a notification as an event and then as an email, and log any failure.
+
+        The email is skipped if the event was not accepted or the notification is marked "quiet".
+
+        Returns:
+            True if EventBridge accepted the event, even if the email failed.
+        """
+        event_type, settings = notification.detail_type, self._settings
+        detail = {"schema_version": SCHEMA_VERSION, **notification.detail}
+        cluster_id = detail.get("cluster_id", "")
+        if cluster_id:  # Only a heartbeat has no cluster.
+            # Nodes choose their own names, so text that looks like a link is made unclickable.
+            detail |= {field: defang_links(detail[field]) for field in ("message", "details")}
+            history_command = build_command(cluster_id, {"action": "history"}, settings.cli_options)
+            detail.setdefault("command", history_command)
+        entry: Any = {"Source": SOURCE, "DetailType": event_type, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
+        is_accepted, failure = False, None
         try:
-            answer = self._events.put_events(Entries=[entry])
-            (taken,) = answer["Entries"]
-            is_taken = not taken.get("ErrorCode")
-            failure = None if is_taken else f"{taken['ErrorCode']} {taken.get('ErrorMessage', '')}"
-            if is_taken and not detail.get("quiet"):
-                subject, text = (
-                    detail["message"][:LONGEST_SUBJECT],
-                    format_email(kind, detail, settings),
-                )
-                self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=text)
+            (result,) = self._events.put_events(Entries=[entry])["Entries"]
+            is_accepted = not result.get("ErrorCode")
+            if not is_accepted:
+                failure = f"{result['ErrorCode']} {result.get('ErrorMessage', '')}"
+            elif not detail.get("quiet"):
+                subject = detail["message"][:MAX_SUBJECT_CHARS]
+                body = format_email(event_type, detail, settings)
+                self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=body)
         except (ClientError, BotoCoreError) as error:
             failure = str(error)
         if failure is not None:
@@ -82,24 +100,30 @@ class AwsNotifier:
             self._telemetry.error(
                 "Notification was not sent",
                 cluster=cluster_id,
-                event_type=kind,
+                event_type=event_type,
                 event_detail=detail,
                 error=failure,
             )
-        return is_taken
+        return is_accepted
 
 
-def format_email(kind: str, detail: Mapping[str, Any], settings: Settings) -> str:
-    """Return the email body: the message, its details, and the command on a line of its own."""
-    parts = [f"{detail['message']}\n{detail['details']}".rstrip(), f"Run:\n{detail['command']}"]
+def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings) -> str:
+    """Return the plain-text email body for an event with the given detail type and detail.
+
+    The body has the message and its details, a command to run, and links to the dashboard and the
+    runbook. For a newly opened problem, it also has the command that silences the alert. Each
+    command is on its own line, so that it is easy to copy.
+    """
+    summary = f"{detail['message']}\n{detail['details']}".rstrip()
     region, url = settings.region, settings.runbook_url
-    console = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
-    runbook = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
-    parts.append(
-        f"Clusters: {console}#dashboards:name={settings.stack_name}-{region}\n"
-        f"Runbook: {runbook}{detail['runbook']}"
+    console_url = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
+    runbook_prefix = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
+    links = (
+        f"Clusters: {console_url}#dashboards:name={settings.stack_name}-{region}\n"
+        f"Runbook: {runbook_prefix}{detail['runbook']}"
     )
-    if kind == PROBLEM_OPENED:
-        silence = build_command(detail["key"], {"action": "silence"}, settings.cli_options)
-        parts.append(f"To silence it for a day:\n{silence}")
-    return "\n\n".join(parts) + "\n"
+    paragraphs = [summary, f"Run:\n{detail['command']}", links]
+    if event_type == PROBLEM_OPENED:
+        silence_command = build_command(detail["key"], {"action": "silence"}, settings.cli_options)
+        paragraphs.append(f"To silence this alert for a day:\n{silence_command}")
+    return "\n\n".join(paragraphs) + "\n"

@@ -1,1 +1,1 @@
-"""The dashboard's page: reads the state, the history and what the watch saw, and writes nothing."""
+"""The CloudWatch dashboard widget, which displays the state, health and history of the clusters."""

@@ -1,6 +1,10 @@
-"""HTML made of elements, never of text: what is not an element is escaped.
+"""HTML building blocks for the CloudWatch dashboard widget: elements, the page frame and buttons.
 
-Names and sentences on the page come from nodes and from operators, so no text reaches it as markup.
+Names and messages on the dashboard come from nodes and operators, so they are untrusted. Pages are
+therefore built only with `element`, which escapes every string that is not already an `Element`.
+
+A button either opens another page of the widget or sends a request to the API function, which is
+the Lambda function that runs operator commands such as "switchover" and "pause".
 """
 
 from __future__ import annotations
@@ -17,134 +21,171 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, Problem
 
+SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
+"""The CSS color class of each severity, worst first. None means that there is no problem."""
+
+_CSS_PADDING = re.compile(r"/\*.*?\*/|;\s*(?=})|\n\s*| (?={)|(?<=[:,]) ", re.DOTALL)
+"""Matches the comments, optional whitespace and optional semicolons in the stylesheet."""
+
+STYLE = _CSS_PADDING.sub("", Path(__file__).with_name("style.css").read_text(encoding="utf-8"))
+"""The stylesheet. It is minified because every page embeds it."""
+
+REQUESTED_BY = "a dashboard button"
+"""The requester that the cluster's history records for a button's request.
+
+CloudWatch does not pass the user's identity to the function. Only CloudTrail records the user.
+"""
+
+_ACTION_TEXTS = {
+    "failover": (
+        "Force a failover to {target}",
+        "Pacemaker will clear bans, failures and standby mode on {target} and start the service.",
+    ),
+    "switchover": (
+        "Switch over to {name}",
+        "The service and its floating IP will move, and connections will drop for a few seconds.",
+    ),
+    "cancel": (
+        "Cancel the move",
+        "If Pacemaker has already moved the service, the floating IP will still follow it.",
+    ),
+    "pause": ("Pause for 1 hour", "No floating IP will move automatically, even if a node fails."),
+    "resume": ("Resume now", "A floating IP may move immediately."),
+    "remove-node": ("Remove {node}", "The arbiter will no longer treat this instance as a node."),
+    "silence": ("Silence for a day", "No alerts will be sent for this problem or its effects."),
+}
+"""The button label and the confirmation warning for each API action that has a button.
+
+Placeholders are filled from the request's fields, except `name`, the target node's display name.
+"""
+
 
 class Element(str):
-    """Markup that `element` made; a plain `str` is text."""
+    """A string of safe HTML. In contrast, a plain `str` is text that still has to be escaped."""
 
     __slots__ = ()
 
 
 def element(tag: str, *children: str, **attributes: str) -> Element:
-    """An element with its children; `class_` is the attribute `class`."""
-    shown = "".join(
+    """Build an HTML element, escaping its attribute values and any children that are plain text.
+
+    In attribute names, a trailing underscore is dropped and other underscores become hyphens, so
+    `class_` becomes `class` and `aria_label` becomes `aria-label`.
+    """
+    attribute_html = "".join(
         f' {name.rstrip("_").replace("_", "-")}="{html.escape(value)}"'
         for name, value in attributes.items()
     )
-    inner = "".join(c if isinstance(c, Element) else html.escape(c) for c in children)
-    return Element(f"<{tag}{shown}>{inner}</{tag}>")
+    content = (child if isinstance(child, Element) else html.escape(child) for child in children)
+    return Element(f"<{tag}{attribute_html}>{''.join(content)}</{tag}>")
 
 
-def table(
-    columns: Iterable[Element], rows: Iterable[Element], *more: Element, **how: str
+def render_table(
+    headers: Iterable[Element], rows: Iterable[Element], *caption: Element, class_: str
 ) -> Element:
-    """A table with a head; `more` comes before it, such as a caption."""
-    head = element("thead", element("tr", *columns))
-    return element("table", *more, head, element("tbody", *rows), **how)
+    """Build a table from `th` header cells, `tr` rows and an optional `caption` element."""
+    head = element("thead", element("tr", *headers))
+    return element("table", *caption, head, element("tbody", *rows), class_=class_)
 
 
-# The widget's look: one stylesheet, and the frame that every page of it has.
-#
-# CloudWatch cleans what it is given, so the stylesheet comes second: a cleaner that parses HTML as
-# a document would lose one that comes first.
-
-TONES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
-FAILOVERS = {
-    "yes": ("good", "would work"),
-    "no": ("bad", "would not work"),
-    "unknown": ("warn", "unknown"),
-    "manual": ("warn", "manual only"),
-}
-
-# Every page embeds the stylesheet, so comments and optional whitespace are removed from it.
-_CSS_PADDING = re.compile(r"/\*.*?\*/|;\s*(?=})|\n\s*| (?={)|(?<=[:,]) ", re.DOTALL)
-STYLE = _CSS_PADDING.sub("", Path(__file__).with_name("style.css").read_text(encoding="utf-8"))
-
-
-def frame(*children: str, dark: bool) -> Element:
-    """A whole page of the widget."""
+def render_frame(*children: str, dark: bool) -> Element:
+    """Wrap a page's content in the widget's root element, with the stylesheet and color theme."""
     classes = "eip dark cwdb-no-default-styles" if dark else "eip cwdb-no-default-styles"
-    # The stylesheet holds no text but ours.
+    # The stylesheet contains no untrusted text, so it needs no escaping. It goes inside the root
+    # element because CloudWatch sanitizes the HTML, and a sanitizer that parses the HTML as a
+    # document would drop a leading <style> element.
     style = Element(f"<style>{STYLE}</style>")
     return element("div", style, *children, class_=classes, role="region", aria_label="Clusters")
 
 
-def state_word(severity: str | None) -> Element:
-    """A severity as a shape, a colour and a word, so that none of them has to do alone."""
-    return element("span", SEVERITY_LABELS[severity], class_=f"state {TONES[severity]}")
+def render_severity(severity: str | None) -> Element:
+    """Build a badge that shows a severity as a shape, a color and a label, for accessibility.
 
-
-# What can be pressed on the dashboard: pages of the widget itself, and the operator's verbs.
-#
-# CloudWatch gives the element before a `cwdb-action` the behaviour that the action describes: https
-# ://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_interactivit
-# y.html That element is a `span` around a real button, which a keyboard reaches. Each pair has a
-# parent of its own, so that no action can come to stand behind another one's button.
-
-BY = "a dashboard button"
-"""CloudWatch does not tell the function who pressed it; CloudTrail knows."""
-_VERBS = {
-    "failover": (
-        "Force a failover to {target}",
-        "Pacemaker lifts the bans, failures and standby of {target}, and starts the service there.",
-    ),
-    "switchover": (
-        "Switch over to {name}",
-        "Pacemaker moves the service, and the address follows: connections break for some seconds.",
-    ),
-    "cancel": (
-        "Cancel the move",
-        "If Pacemaker has already moved the service, the address follows.",
-    ),
-    "pause": ("Pause for 1 hour", "No address moves by itself then, not even if a node dies."),
-    "resume": ("Resume now", "An address may move right away."),
-    "remove-node": ("Remove {node}", "The arbiter no longer counts on this instance."),
-    "silence": ("Silence for a day", "Nobody is told of this problem or its consequences then."),
-}
-"""The label of each verb that changes something, and what is said before it does."""
+    A severity of None means that there is no problem and is shown as "ok".
+    """
+    return element("span", SEVERITY_LABELS[severity], class_=f"state {SEVERITY_CLASSES[severity]}")
 
 
 @dataclass(frozen=True, slots=True)
 class Buttons:
-    """The buttons of one page, as of `now_ms`."""
+    """A factory for the buttons on one page.
+
+    Attributes:
+        api_arn: The ARN of the API function, which the action buttons invoke.
+        widget_arn: The ARN of the dashboard function, which the page links invoke.
+        now_ms: The time at which the page is rendered.
+    """
 
     api_arn: str
     widget_arn: str
     now_ms: int
 
-    def page(self, label: str, cluster_id: str = "") -> Element:
-        """Leads to the page of a cluster, or to all of them."""
-        return _button(label, "link", {"cluster": cluster_id}, endpoint=self.widget_arn)
+    def render_link(self, label: str, cluster_id: str = "") -> Element:
+        """Build a link to a cluster's page, or to the overview if `cluster_id` is empty."""
+        return _render_button(label, "link", {"cluster": cluster_id}, endpoint=self.widget_arn)
 
-    def cure(self, problem: Problem) -> list[Element]:
-        """What ends a problem, where a button can; and for one that is told, its silence."""
-        asked = [problem.remediation] if problem.remediation["action"] in _VERBS else []
-        if (
-            problem.kind not in ("pause", "failover-pending", "unreadable")
-            and not problem.silenced_until_ms
-        ):
-            asked.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
-        return [self.verb(problem.cluster, request, problem.message) for request in asked]
+    def render_for_problem(self, problem: Problem) -> list[Element]:
+        """Build the buttons that fix and silence a problem, omitting any that do not apply."""
+        requests = [problem.remediation] if problem.remediation["action"] in _ACTION_TEXTS else []
+        # An operator starts a pause or a failover request on purpose, and the reconciler sends no
+        # alert for a cluster that it cannot read, so these kinds get no silence button.
+        can_be_silenced = problem.kind not in ("pause", "failover-pending", "unreadable")
+        if can_be_silenced and not problem.silenced_until_ms:
+            requests.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
+        cluster_id = problem.cluster
+        return [self.render_action(cluster_id, request, problem.message) for request in requests]
 
-    def switch(self, case: RuleContext, target: Node, name: str, now: str) -> Element:
-        """Sends the service to a node, unless it has left the holder that the page shows."""
-        ends = {"active_node": case.node_name(case.address.holder), "target": target.instance_id}
-        request = {"action": "switchover", "resource": case.address.resource, **ends}
-        return self.verb(case.state.cluster_id, request, now, name)
+    def render_switchover(
+        self, context: RuleContext, target: Node, target_name: str, status: str
+    ) -> Element:
+        """Build a button that moves the service and its floating IP to the `target` node.
 
-    def verb(self, cluster: str, request: Mapping[str, Any], now: str, name: str = "") -> Element:
-        """Calls the API function after a question, which says what is true `now`."""
-        label, does = (text.format(name=name, **request) for text in _VERBS[request["action"]])
-        payload = {**request, "cluster": cluster, "by": BY}
+        The request names the node that is active now, so that the API function rejects the request
+        if the service has moved by the time the user clicks. `status` is the cluster's status
+        message, which the confirmation prompt shows.
+        """
+        request = {
+            "action": "switchover",
+            "resource": context.address.resource,
+            "active_node": context.node_name(context.address.holder),
+            "target": target.instance_id,
+        }
+        return self.render_action(context.state.cluster_id, request, status, target_name)
+
+    def render_action(
+        self, cluster_id: str, request: Mapping[str, Any], status: str, target_name: str = ""
+    ) -> Element:
+        """Build a button that asks for confirmation and then sends a request to the API function.
+
+        Args:
+            cluster_id: The cluster that the request applies to.
+            request: The request's fields, including "action".
+            status: A sentence about the current situation, shown in the confirmation prompt.
+            target_name: The display name of the target node. Only a switchover needs it.
+        """
+        templates = _ACTION_TEXTS[request["action"]]
+        label, warning = (template.format(name=target_name, **request) for template in templates)
+        payload = {**request, "cluster": cluster_id, "by": REQUESTED_BY}
         if "target" in request:
-            # Pressed twice it is one order. With the page's time, a button is not dead for good.
-            once = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
-            payload |= {"request_id": once, "wait_seconds": 0}
-        asks = {"display": "popup", "confirmation": f"{label}? {now} {does}"}
-        look = "main" if "target" in request else ""
-        return _button(label, look, payload, **asks, endpoint=self.api_arn)
+            # The request ID makes a double click count as one failover request. The ID includes
+            # the page's time, so that the same button works again after a refresh.
+            request_id = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
+            payload |= {"request_id": request_id, "wait_seconds": 0}
+        prompt = {"display": "popup", "confirmation": f"{label}? {status} {warning}"}
+        css_class = "primary" if "target" in request else ""
+        return _render_button(label, css_class, payload, **prompt, endpoint=self.api_arn)
 
 
-def _button(label: str, look: str, payload: Mapping[str, Any], **how: str) -> Element:
-    button = element("span", element("button", label, type="button"), class_=look)
-    action = element("cwdb-action", json.dumps(payload), action="call", **how)
+def _render_button(label: str, class_: str, payload: Mapping[str, Any], **options: str) -> Element:
+    """Build a button that makes CloudWatch invoke a Lambda function with `payload`.
+
+    CloudWatch attaches the call to the element that precedes a `cwdb-action` element. Here that is
+    a `span` around a real `button`, so that keyboard users can reach it. Each pair has its own
+    parent element, so that an action can never attach to another action's button. See
+    https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_interactivity.html
+
+    `options` become attributes of the `cwdb-action`. They must include `endpoint`, the ARN to call.
+    """
+    button = element("span", element("button", label, type="button"), class_=class_)
+    action = element("cwdb-action", json.dumps(payload), action="call", **options)
     return element("span", button, action)

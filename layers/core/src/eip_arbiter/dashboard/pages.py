@@ -1,6 +1,16 @@
-"""What the dashboard's widget shows: every cluster in one table, or one cluster with all of it.
+"""The pages of the CloudWatch dashboard widget: an overview of all clusters and a page per cluster.
 
-It reads and never writes; the buttons on its pages call the API function.
+CloudWatch invokes the dashboard function, which calls `Dashboard.render` and returns the HTML. This
+module only reads data. Buttons that change something invoke the API function instead.
+
+Terms:
+    address: A floating IP. Each address belongs to one Pacemaker resource.
+    holder: The node that an address is assigned to. The pages call it the active node.
+    grant: The arbiter's decision to assign an address to a node. A grant starts a move in EC2.
+    term: A counter that increases with each grant of an address.
+    report: The status message that the agent on each node sends to the arbiter periodically.
+    verified node: A tagged instance that is known to be a member of the Corosync cluster.
+    external probe: An optional function that tests from outside whether an address responds.
 """
 
 from __future__ import annotations
@@ -15,17 +25,17 @@ from typing import Any, Protocol
 from eip_contract.validation import NAME_PATTERN
 
 from eip_arbiter.dashboard.components import (
-    FAILOVERS,
-    TONES,
+    SEVERITY_CLASSES,
     Buttons,
     Element,
     element,
-    frame,
-    state_word,
-    table,
+    render_frame,
+    render_severity,
+    render_table,
 )
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HistoryEntry, Node
+from eip_arbiter.health import readiness
 from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, ProbeResult, Problem
 from eip_arbiter.health.problems import (
     AddressHealth,
@@ -33,11 +43,6 @@ from eip_arbiter.health.problems import (
     FleetHealth,
     FleetReader,
     HealthChecker,
-)
-from eip_arbiter.health.readiness import (
-    get_reported_resource,
-    list_standby_nodes,
-    unreachable_reason,
 )
 from eip_arbiter.ports import StoreError, Telemetry
 from eip_arbiter.text import (
@@ -49,29 +54,94 @@ from eip_arbiter.text import (
     sanitize,
 )
 
-LINES = 30
-"""The last move may be some lines back."""
-
 DESCRIPTION = """\
 ## EIP Arbiter
-Every cluster, the worst first: its problems, its active node, and whether a failover would work.
-Each cluster has a page of its own.
+Lists all clusters, worst first, with their problems, active node and failover readiness.
+Choose a cluster's name to see its details.
 
-Parameters: `cluster`, to show one cluster only. A viewer needs `lambda:InvokeFunction` on this
-function, and on the API function for the buttons.
+Set the optional `cluster` parameter to show a single cluster. Viewers need `lambda:InvokeFunction`
+on this function. To use the buttons, they also need it on the API function.
 """
+"""The Markdown documentation that the CloudWatch console shows in the widget editor."""
+
+MAX_OVERVIEW_CLUSTERS = 500
+"""The most clusters that the overview lists. A Lambda response is limited to 6 MB, and a longer
+table would be too long to read."""
+MAX_EXPANDED_HEALTHY_CLUSTERS = 20
+"""The most healthy clusters that the overview lists without a collapsible section."""
+OVERVIEW_COLUMNS = {"State": "96px", "Cluster": "16%", "Address": "122px", "Active node": "11%"}
+"""The title and CSS width of each column in the overview table."""
+OVERVIEW_COLUMNS |= {"Since": "72px", "Failover": "118px", "Problem": "auto"}
+FAILOVER_LABELS = {
+    "yes": ("good", "would work"),
+    "no": ("bad", "would not work"),
+    "unknown": ("warn", "unknown"),
+    "manual": ("warn", "manual only"),
+}
+"""The CSS color class and the label for each value of `AddressHealth.failover`."""
+
+NODE_COLUMNS = ("Node", "Zone", "Service", "Last report", "Pacemaker")
+"""The column titles of the node table on a cluster's page."""
+HISTORY_ENTRIES_SHOWN = 8
+"""How many history entries a cluster's page lists."""
+HISTORY_ENTRIES_READ = 30
+"""How many history entries are read. The last move may be older than the listed entries."""
+MAX_MOVE_LEAD_TIME_MS = 600_000
+"""How long before a grant an event can occur and still appear in the timeline of that move."""
+PROBE_STALE_AFTER_MS = 180_000
+"""The age at which a probe result is stale. The probe runs every minute, so this allows for two
+results that could not be saved."""
+PROBE_EXPIRED_AFTER_MS = 86_400_000
+"""The age at which a probe result is ignored. After a day, the probe is assumed to be removed."""
+
+MAX_HALF_WIDTH_NODES = 3
+"""The most nodes that fit in a diagram that uses half of the page's width."""
+NODE_WIDTH_PX = 160
+"""The width of a node's box in the diagram, and of each address badge above the box."""
+NODE_HEIGHT_PX = 84
+"""The height of a node's box, which has three lines of text."""
+NODE_GAP_PX = 48
+"""The horizontal space between two boxes, where the line that connects them is drawn."""
+BADGE_HEIGHT_PX = 28
+"""The height of an address badge."""
+BADGE_PITCH_PX = 36
+"""The vertical distance from the top of one address badge to the top of the next."""
+MAX_DIAGRAM_TEXT_CHARS = 18
+"""The longest text that fits in a node's box."""
+
+_RESOURCE_STATE_LABELS = {
+    "started": "running {}",
+    "starting": "starting {}",
+    "stopped": "not running {}",
+    "failed": "{} failed",
+}
+"""The label for each resource state that a node reports. The placeholder is the resource's name."""
+_LINK_DESCRIPTIONS = {
+    "connected": "can reach each other",
+    "partitioned": "cannot reach each other",
+    "unknown": "are not both reporting",
+}
+"""The text that follows two node names to describe each result of `_get_link_status`."""
 
 
 class ZoneReader(Protocol):
-    """Where nodes are."""
+    """A source for the Availability Zones of instances."""
 
     def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
-        """The Availability Zone of each instance, as far as EC2 tells."""
+        """Return the Availability Zones by instance ID, omitting any that EC2 did not return."""
 
 
 @dataclass(frozen=True)
 class Dashboard:
-    """What the widget reads from; `operate_arn` is the function that its buttons call."""
+    """The CloudWatch custom widget, which reads cluster data and renders it as HTML.
+
+    Attributes:
+        reader: Reads cluster states, history and probe results from DynamoDB.
+        zones: Looks up the Availability Zones of the nodes.
+        checker: Finds the problems of a cluster, and provides the clock.
+        telemetry: Logs read errors.
+        api_arn: The ARN of the API function, which the action buttons invoke.
+    """
 
     reader: FleetReader
     zones: ZoneReader
@@ -80,434 +150,491 @@ class Dashboard:
     api_arn: str
 
     def render(self, event: Mapping[str, Any], widget_arn: str) -> str:
-        """The HTML for a dashboard's request, or the description that its editor asks for.
+        """Return the HTML of the requested page, or an error page if DynamoDB cannot be read.
 
         Args:
-            event: what CloudWatch sends.
-            widget_arn: this very function, as CloudWatch called it.
+            event: The custom widget event from CloudWatch. If it has `describe` set, this method
+                returns the widget's Markdown documentation instead of HTML.
+            widget_arn: The ARN with which CloudWatch invoked this function. Page links invoke it.
         """
         if event.get("describe"):
             return DESCRIPTION
-        context = event.get("widgetContext")
-        context = context if isinstance(context, dict) else {}
+        widget_context = event.get("widgetContext")
+        widget_context = widget_context if isinstance(widget_context, dict) else {}
         buttons = Buttons(self.api_arn, widget_arn, self.checker.clock())
         try:
-            parts = self._page(_wanted(event, context), buttons)
+            content = self._render_page(_get_requested_cluster(event, widget_context), buttons)
         except StoreError as error:
             self.telemetry.error("Table read failed", error=str(error))
-            parts = [
+            content = [
                 element("h2", "The state of the clusters cannot be read"),
-                element("p", f"{error}", class_="bad"),
-                element("p", "Addresses stay where they are, and the services run on."),
-                buttons.page("Refresh"),
+                element("p", str(error), class_="bad"),
+                element("p", "Floating IPs stay where they are, and services keep running."),
+                buttons.render_link("Refresh"),
             ]
-        return frame(*parts, dark=context.get("theme") == "dark")
+        return render_frame(*content, dark=widget_context.get("theme") == "dark")
 
-    def _page(self, wanted: str, buttons: Buttons) -> list[Element]:
-        if wanted:
-            (read,) = self.reader.read_clusters([wanted])
-            # CloudWatch sends the fields of a widget along when it refreshes it: the page stays.
-            shown = element("input", type="hidden", name="shown", value=wanted)
-            back = element("nav", buttons.page("← All clusters"))
-            return [back, *self._cluster(self.checker.check_record(read), buttons), shown]
+    def _render_page(self, cluster_id: str, buttons: Buttons) -> list[Element]:
+        """Render a cluster's page, or the overview if `cluster_id` is empty."""
+        if cluster_id:
+            (record,) = self.reader.read_clusters([cluster_id])
+            # CloudWatch sends a widget's form fields with each refresh, so this hidden field keeps
+            # the widget on the same cluster.
+            hidden_field = element("input", type="hidden", name="shown", value=cluster_id)
+            back_link = element("nav", buttons.render_link("← All clusters"))
+            page = self._render_cluster(self.checker.check_record(record), buttons)
+            return [back_link, *page, hidden_field]
         fleet = self.checker.check_fleet(self.reader)
-        # A table of one line would only be in the way.
-        is_only = len(fleet.clusters) == 1 and not fleet.unread_count
-        return self._cluster(fleet.clusters[0], buttons) if is_only else overview(fleet, buttons)
+        # An overview of a single cluster would only cost the user an extra click.
+        if len(fleet.clusters) == 1 and not fleet.unread_count:
+            return self._render_cluster(fleet.clusters[0], buttons)
+        return _render_overview(fleet, buttons)
 
-    def _cluster(self, cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
-        if cluster.state is None:
-            return cluster_page(cluster, buttons, {}, (), {})
+    def _render_cluster(self, cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
+        """Read a cluster's zones, history and probe results, and render the cluster's page."""
+        if cluster.state is None:  # The state could not be read, so only the error is shown.
+            return _render_cluster_page(cluster, buttons, {}, (), {})
         zones = self.zones.get_zones(sorted(cluster.state.nodes))
-        lines = self.reader.read_history(cluster.cluster_id, LINES)
-        return cluster_page(cluster, buttons, zones, lines, self.reader.read_probe_results())
+        history = self.reader.read_history(cluster.cluster_id, HISTORY_ENTRIES_READ)
+        probe_results = self.reader.read_probe_results()
+        return _render_cluster_page(cluster, buttons, zones, history, probe_results)
 
 
-def _wanted(event: Mapping[str, Any], context: Mapping[str, Any]) -> str:
-    """The cluster that is asked for, "" for all.
+def _get_requested_cluster(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
+    """Return the ID of the cluster to show, or "" for the overview or if the ID is invalid.
 
-    A button names it, or the dashboard's own parameter. Else it is the one whose page is open:
-    CloudWatch sends the fields of that page along when it refreshes the widget.
+    A page link or the widget's `cluster` parameter sets `event["cluster"]`. Otherwise, the ID comes
+    from the hidden form field of the open page, which CloudWatch sends when it refreshes a widget.
     """
-    named = event.get("cluster")
-    if named is None:
-        forms = context.get("forms")
+    cluster_id = event.get("cluster")
+    if cluster_id is None:
+        forms = widget_context.get("forms")
         fields = forms.get("all") if isinstance(forms, dict) else None
-        named = fields.get("shown") if isinstance(fields, dict) else None
-    return named if isinstance(named, str) and NAME_PATTERN.match(named) else ""
+        cluster_id = fields.get("shown") if isinstance(fields, dict) else None
+    return cluster_id if isinstance(cluster_id, str) and NAME_PATTERN.match(cluster_id) else ""
 
 
-# The first page of the dashboard: every cluster in one table, the worst first.
+def build_node_labels(nodes: Collection[Node]) -> dict[str, str]:
+    """Return a short, unique label for each node, by instance ID.
 
-MOST_ROWS = 500
-"""Lambda answers with 6 MB at the most, and no person reads as many lines."""
-FEW = 20
-"""So many clusters that are ok need not be folded."""
-COLUMNS = {"State": "96px", "Cluster": "16%", "Address": "122px", "Active node": "11%"}
-COLUMNS |= {"Since": "72px", "Failover": "118px", "Problem": "auto"}
+    The label is the node's name without its domain. The full name is used if the short name is
+    ambiguous or is only the first number of an IP address. The instance ID is used if several nodes
+    report the same full name.
+    """
+    short_name_counts = Counter(node.name.partition(".")[0] for node in nodes)
+    full_name_counts = Counter(node.name for node in nodes)
+    labels = {}
+    for node in nodes:
+        label = node.name.partition(".")[0]
+        if short_name_counts[label] > 1 or label.isdigit():
+            label = node.name
+        labels[node.instance_id] = label if full_name_counts[node.name] == 1 else node.instance_id
+    return labels
 
 
-def overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
-    """The totals, the clusters with problems, and the others, folded away where they are many."""
-    shown, total = fleet.clusters[:MOST_ROWS], len(fleet.clusters) + fleet.unread_count
-    ill, well = [c for c in shown if c.problems], [c for c in shown if not c.problems]
-    counted = [
-        element(
-            "span",
-            element("b", f"{number}"),
-            SEVERITY_LABELS[severity],
-            class_=f"count {TONES[severity]}",
-        )
-        for severity, number in fleet.counts.items()
-    ]
-    as_of = element("span", f"as of {format_time(buttons.now_ms)}", class_="dim end")
-    parts = [element("div", element("h2", f"{total} clusters"), *counted, as_of, class_="head")]
-    if not shown:
-        parts.append(element("p", "A cluster appears within a minute of its first report."))
-    elif len(well) <= FEW:
-        parts.append(_table(shown, "Clusters, worst first", buttons))
+# The overview page
+
+
+def _render_overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
+    """Render the totals and a table of the clusters, worst first.
+
+    If there are many healthy clusters, they go into a separate, collapsible table.
+    """
+    total = len(fleet.clusters) + fleet.unread_count
+    listed = fleet.clusters[:MAX_OVERVIEW_CLUSTERS]
+    unhealthy = [cluster for cluster in listed if cluster.problems]
+    healthy = [cluster for cluster in listed if not cluster.problems]
+    header = [element("h2", f"{total} clusters")]
+    for severity, count in fleet.counts.items():
+        label, color = SEVERITY_LABELS[severity], SEVERITY_CLASSES[severity]
+        header.append(element("span", element("b", str(count)), label, class_=f"count {color}"))
+    header.append(element("span", f"as of {format_time(buttons.now_ms)}", class_="dim end"))
+    page = [element("div", *header, class_="header")]
+    if not listed:
+        page.append(element("p", "A cluster appears within a minute of its first report."))
+    elif len(healthy) <= MAX_EXPANDED_HEALTHY_CLUSTERS:
+        page.append(_render_cluster_table(listed, "Clusters, worst first", buttons))
     else:
-        parts += [_table(ill, "Clusters with problems, worst first", buttons)] if ill else []
-        summary = element("summary", f"{len(well)} clusters are ok")
-        folded = _table(well, "Clusters that are ok", buttons)
-        parts.append(element("details", summary, folded, **({} if ill else {"open": "open"})))
-    if left := total - len(shown):
-        more = f"{left} more clusters are not shown. The command eip-arbiter list has them."
-        parts.append(element("p", more, class_="dim"))
-    return parts
+        if unhealthy:
+            page.append(_render_cluster_table(unhealthy, "Clusters with problems", buttons))
+        summary = element("summary", f"{len(healthy)} clusters are ok")
+        table = _render_cluster_table(healthy, "Healthy clusters", buttons)
+        # The section starts expanded if the page has no other table.
+        attributes = {} if unhealthy else {"open": "open"}
+        page.append(element("details", summary, table, **attributes))
+    if omitted := total - len(listed):
+        message = f"{omitted} more clusters are not shown. Run: eip-arbiter list"
+        page.append(element("p", message, class_="dim"))
+    return page
 
 
-def _table(clusters: Sequence[ClusterHealth], caption: str, buttons: Buttons) -> Element:
-    heads = [element("th", n, scope="col", style=f"width:{width}") for n, width in COLUMNS.items()]
-    rows = [row for cluster in clusters for row in _rows(cluster, buttons)]
-    return table(heads, rows, element("caption", caption, class_="sr"), class_="fold even")
+def _render_cluster_table(
+    clusters: Sequence[ClusterHealth], caption: str, buttons: Buttons
+) -> Element:
+    """Render an overview table of the given clusters. Only screen readers present the caption."""
+    headers = [
+        element("th", title, scope="col", style=f"width:{width}")
+        for title, width in OVERVIEW_COLUMNS.items()
+    ]
+    rows = [row for cluster in clusters for row in _render_cluster_rows(cluster, buttons)]
+    hidden_caption = element("caption", caption, class_="sr-only")
+    return render_table(headers, rows, hidden_caption, class_="responsive fixed")
 
 
-def _rows(cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
-    """A line for each address; what is said of the cluster is on the first one."""
-    name = element("th", buttons.page(cluster.cluster_id, cluster.cluster_id), scope="row")
-    causes, empty = (
-        [each.full_message for each in cluster.problems if not each.cause],
-        element("td"),
-    )
-    more = element("span", f" And {len(causes) - 1} more.", class_="dim thin") if causes[1:] else ""
-    worst = element("td", *causes[:1], more, class_="all")
-    first, *further = [_address_cells(each) for each in cluster.addresses] or [[empty] * 4]
+def _render_cluster_rows(cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
+    """Render a cluster's rows in the overview table, one for each address.
+
+    Only the first row shows the cluster's state, name and worst problem. A cluster without an
+    address still gets that row.
+    """
+    state = element("td", render_severity(cluster.severity))
+    name = element("th", buttons.render_link(cluster.cluster_id, cluster.cluster_id), scope="row")
+    # Problems that are caused by another problem are neither shown nor counted.
+    messages = [problem.full_message for problem in cluster.problems if not problem.cause]
+    summary = messages[:1]
+    if len(messages) > 1:
+        summary.append(element("span", f" And {len(messages) - 1} more.", class_="dim nowrap"))
+    blank = element("td")
+    address_cells = [_render_address_cells(health) for health in cluster.addresses] or [[blank] * 4]
     return [
-        element("tr", element("td", state_word(cluster.severity)), name, *first, worst),
-        *(element("tr", empty, empty, *row, empty) for row in further),
+        element("tr", state, name, *address_cells[0], element("td", *summary, class_="wide")),
+        *(element("tr", blank, blank, *cells, blank) for cells in address_cells[1:]),
     ]
 
 
-def _address_cells(served: AddressHealth) -> list[Element]:
-    case, address = served.context, served.context.address
-    tone, failover = FAILOVERS[served.failover]
-    since = format_duration(case.now_ms - address.changed_at_ms) if address.changed_at_ms else ""
-    other = "" if address.resource == "eip" else f" ({address.resource})"
-    holder = labels(case.state.verified_nodes.values()).get(address.holder or "")
+def _render_address_cells(health: AddressHealth) -> list[Element]:
+    """Render the "Address", "Active node", "Since" and "Failover" cells for one address."""
+    context, address = health.context, health.context.address
+    color, failover_label = FAILOVER_LABELS[health.failover]
+    since = format_duration(context.now_ms - address.changed_at_ms) if address.changed_at_ms else ""
+    # The resource's name is shown only if it is not the default name.
+    resource_suffix = "" if address.resource == "eip" else f" ({address.resource})"
+    active_node = build_node_labels(context.state.verified_nodes.values()).get(address.holder or "")
     return [
-        element("td", f"{address.ip}{other}"),
-        element("td", holder) if holder else element("td", "none", class_="bad"),
-        element("td", since, class_="thin"),
-        element("td", failover, class_=f"over {tone}"),
+        element("td", f"{address.ip}{resource_suffix}"),
+        element("td", active_node) if active_node else element("td", "none", class_="bad"),
+        element("td", since, class_="nowrap"),
+        element("td", failover_label, class_=f"failover {color}"),
     ]
 
 
-# The page of one cluster: its problems with their cures, its nodes, its last move, its history.
-
-LINES_SHOWN = 8
-HALF = 3
-"""So many nodes can be drawn on half of the page."""
-UNSEEN_MS, FORGOTTEN_MS = 180_000, 86_400_000
-"""The probe looks once a minute, and two looks may fail to be written. Of one that has said nothing
-for a day nobody expects a word."""
+# The page of one cluster
 
 
-def cluster_page(
+def _render_cluster_page(
     cluster: ClusterHealth,
     buttons: Buttons,
     zones: Mapping[str, str],
-    lines: Sequence[HistoryEntry],
-    outside: Mapping[str, ProbeResult],
+    history: Sequence[HistoryEntry],
+    probe_results: Mapping[str, ProbeResult],
 ) -> list[Element]:
-    """The page; `zones` are by instance id, `lines` newest first, `outside` by address."""
-    cases = [each.context for each in cluster.addresses]
-    may_pause = cases and not cases[0].is_paused and cluster.severity != CRITICAL
-    pause = {"action": "pause", "minutes": 60}
-    ends = [buttons.verb(cluster.cluster_id, pause, cluster.message)] if may_pause else []
-    head = element(
+    """Render a cluster's problems, diagram, addresses, nodes, last move and history.
+
+    Args:
+        cluster: The cluster and its problems.
+        buttons: The factory for the page's buttons.
+        zones: The Availability Zones by instance ID.
+        history: The cluster's recent history entries, newest first.
+        probe_results: The latest results of the external probe, by IP address.
+    """
+    contexts = [health.context for health in cluster.addresses]
+    actions = []
+    if contexts and not contexts[0].is_paused and cluster.severity != CRITICAL:
+        request = {"action": "pause", "minutes": 60}
+        actions.append(buttons.render_action(cluster.cluster_id, request, cluster.message))
+    header = element(
         "div",
         element("h2", cluster.cluster_id),
-        state_word(cluster.severity),
+        render_severity(cluster.severity),
         element("span", f"as of {format_time(buttons.now_ms)}", class_="dim"),
-        buttons.page("Refresh", cluster.cluster_id),
-        element("span", *ends, class_="end"),
-        class_="head",
+        buttons.render_link("Refresh", cluster.cluster_id),
+        element("span", *actions, class_="end"),
+        class_="header",
     )
-    problems = [_problem(each, cluster, buttons) for each in cluster.problems if not each.cause]
-    if not cases:
-        return [head, *(problems or [element("p", cluster.message)])]
-    nodes = sorted(
-        cases[0].state.verified_nodes.values(), key=lambda node: (node.name, node.instance_id)
-    )
-    drawn = _box("Nodes and addresses", picture(cluster, nodes, zones), whole=len(nodes) > HALF)
-    addresses = [_address(cluster, each, outside, buttons) for each in cluster.addresses]
-    columns = ("Node", "Zone", "Service", "Last report", "Pacemaker")
-    rows = (_node(cluster, node, zones.get(node.instance_id, "unknown")) for node in nodes)
-    told = [_line(line, buttons.now_ms) for line in lines[:LINES_SHOWN]]
-    return [
-        head,
-        *problems,
-        element("div", drawn, *addresses, class_="cols"),
-        _box("Nodes", table((element("th", c, scope="col") for c in columns), rows, class_="fold")),
-        *([_box("Last move", *moved)] if (moved := last_move(lines, cases)) else []),
-        _box("History", element("ul", *told) if told else element("p", "Nothing yet.")),
+    root_causes = [problem for problem in cluster.problems if not problem.cause]
+    problems = [_render_problem(problem, cluster, buttons) for problem in root_causes]
+    if not contexts:  # The cluster has no address, or its state could not be read.
+        return [header, *(problems or [element("p", cluster.message)])]
+    verified_nodes = contexts[0].state.verified_nodes.values()
+    nodes = sorted(verified_nodes, key=lambda node: (node.name, node.instance_id))
+    diagram = render_diagram(cluster, nodes, zones)
+    boxes = [_render_box("Nodes and addresses", diagram, is_wide=len(nodes) > MAX_HALF_WIDTH_NODES)]
+    for health in cluster.addresses:
+        probe_result = probe_results.get(health.context.address.ip)
+        boxes.append(_render_address_box(cluster, health, probe_result, buttons))
+    page = [header, *problems, element("div", *boxes, class_="columns")]
+    node_headers = [element("th", title, scope="col") for title in NODE_COLUMNS]
+    node_rows = [_render_node_row(cluster, node, zones.get(node.instance_id)) for node in nodes]
+    page.append(_render_box("Nodes", render_table(node_headers, node_rows, class_="responsive")))
+    if last_move := _render_last_move(history, contexts):
+        page.append(_render_box("Last move", *last_move))
+    return [*page, _render_box("History", _render_history(history, buttons.now_ms))]
+
+
+def _render_box(title: str, *content: Element, is_wide: bool = False) -> Element:
+    """Render a bordered section with a title. A wide box uses the page's full width."""
+    classes = "box full-width" if is_wide else "box"
+    return element("section", element("h3", title), *content, class_=classes)
+
+
+def _render_problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) -> Element:
+    """Render a problem with its details, the problems it causes, a command to run, and buttons."""
+    now_ms, timing = buttons.now_ms, ""
+    if 0 < problem.since_ms < now_ms:
+        timing += f" Started {format_duration(now_ms - problem.since_ms)} ago."
+    if problem.silenced_until_ms:
+        timing += f" Silenced until {format_deadline(problem.silenced_until_ms, now_ms)}."
+    # The details of an outage already cover every node, so its effects are not listed again.
+    effects = [
+        element("p", other.full_message, class_="effect")
+        for other in cluster.problems
+        if other.cause == problem.key and problem.severity != CRITICAL
     ]
+    headline = element("p", element("b", problem.message), element("span", timing, class_="dim"))
+    command = element("p", element("code", problem.command))
+    body = element("div", headline, element("p", problem.details), *effects, command, class_="body")
+    color = SEVERITY_CLASSES[problem.severity]
+    return element("div", body, *buttons.render_for_problem(problem), class_=f"problem {color}")
 
 
-def _box(title: str, *parts: Element, whole: bool = False) -> Element:
-    return element("section", element("h3", title), *parts, class_=f"box{' whole' * whole}")
-
-
-def _problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) -> Element:
-    """The fact, why, what follows from it, what to type, and the same as a button."""
-    now_ms, silenced_ms = buttons.now_ms, problem.silenced_until_ms
-    times = (
-        f" For {format_duration(now_ms - problem.since_ms)}."
-        if 0 < problem.since_ms < now_ms
-        else ""
-    )
-    times += f" Silenced until {format_deadline(silenced_ms, now_ms)}." if silenced_ms else ""
-    # What is down has the reasons of all nodes already.
-    follow = [] if problem.severity == CRITICAL else cluster.problems
-    said = element(
-        "div",
-        element("p", element("b", problem.message), element("span", times, class_="dim")),
-        element("p", problem.details),
-        *(
-            element("p", each.full_message, class_="why")
-            for each in follow
-            if each.cause == problem.key
-        ),
-        element("p", element("code", problem.command)),
-        class_="say",
-    )
-    return element("div", said, *buttons.cure(problem), class_=f"note {TONES[problem.severity]}")
-
-
-def _address(
-    cluster: ClusterHealth,
-    served: AddressHealth,
-    outside: Mapping[str, ProbeResult],
-    buttons: Buttons,
+def _render_address_box(
+    cluster: ClusterHealth, health: AddressHealth, probe: ProbeResult | None, buttons: Buttons
 ) -> Element:
-    """One address: where it is, whether a failover would work, and where it can be sent."""
-    case, address = served.context, served.context.address
-    called, (tone, failover) = (
-        labels(case.state.verified_nodes.values()),
-        FAILOVERS[served.failover],
-    )
-    since = (
-        f", for {format_duration(case.now_ms - address.changed_at_ms)}" if address.holder else ""
-    )
-    fit = [
-        node
-        for node in list_standby_nodes(case)
-        if node.instance_id not in served.readiness.node_reasons
+    """Render an address's location, failover readiness, probe result and switchover buttons."""
+    context, address = health.context, health.context.address
+    labels = build_node_labels(context.state.verified_nodes.values())
+    failover_color, failover_label = FAILOVER_LABELS[health.failover]
+    probe_color, probe_message = _describe_probe_result(context, probe)
+    duration = format_duration(context.now_ms - address.changed_at_ms)
+    since = f", last changed {duration} ago" if address.holder else ""
+    # `node_reasons` lists the nodes that are not ready to take over. Those get no button.
+    switchover_buttons = [
+        buttons.render_switchover(context, node, labels[node.instance_id], cluster.message)
+        for node in readiness.list_standby_nodes(context)
+        if node.instance_id not in health.readiness.node_reasons
     ]
-    presses = [buttons.switch(case, n, called[n.instance_id], cluster.message) for n in fit]
-    place = "is being moved to" if case.is_moving else "is on"
-    place = "is waiting to be moved to" if case.move_blocked_by else place
-    seen, text = _outside(case, outside.get(address.ip))
-    return _box(
-        f"{address.ip} {place} {called.get(address.holder or '', 'no node')}",
+    status = "is being moved to" if context.is_moving else "is on"
+    if context.move_blocked_by:
+        status = "is waiting to be moved to"
+    return _render_box(
+        f"{address.ip} {status} {labels.get(address.holder or '', 'no node')}",
         element("p", f"Resource {address.resource}{since}.", class_="dim"),
-        element("p", f"Failover: {failover}", class_=f"state {tone}"),
-        element("p", text, class_=seen),
-        element("div", *presses, class_="press"),
+        element("p", f"Failover: {failover_label}", class_=f"state {failover_color}"),
+        element("p", probe_message, class_=probe_color),
+        element("div", *switchover_buttons, class_="actions"),
     )
 
 
-def _outside(case: RuleContext, word: ProbeResult | None) -> tuple[str, str]:
-    """The probe's word on whether anybody gets there, and its tone."""
-    if word is None or case.now_ms - word.at_ms > FORGOTTEN_MS:
+def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> tuple[str, str]:
+    """Return a CSS color class and a message for the external probe's latest result."""
+    if result is None or context.now_ms - result.at_ms > PROBE_EXPIRED_AFTER_MS:
         return "dim", "No external probe."
-    seen = format_age(case.now_ms - word.at_ms)
-    if case.now_ms - word.at_ms > UNSEEN_MS:
-        return "warn", f"The external probe last looked {seen}."
-    if not word.is_after_move(case.address.changed_at_ms):
-        return "dim", "The external probe has not looked since the move."
-    if word.error:
-        lasts = format_duration(case.now_ms - word.since_ms)
-        return "bad", f"It has not answered the external probe for {lasts}: {sanitize(word.error)}"
-    return "good", f"It answered the external probe {seen}."
+    age = format_age(context.now_ms - result.at_ms)
+    if context.now_ms - result.at_ms > PROBE_STALE_AFTER_MS:
+        return "warn", f"The external probe last ran {age}."
+    if not result.is_after_move(context.address.changed_at_ms):
+        return "dim", "The external probe has no result since the move."
+    if result.error:
+        duration = format_duration(context.now_ms - result.since_ms)
+        return "bad", f"The external probe has failed for {duration}: {sanitize(result.error)}"
+    return "good", f"The external probe succeeded {age}."
 
 
-def _node(cluster: ClusterHealth, node: Node, zone: str) -> Element:
-    case, report = cluster.addresses[0].context, node.report
-    pacemaker = (
-        "unknown" if report is None or unreachable_reason(case, node) else report.pacemaker_state
-    )
+def _render_node_row(cluster: ClusterHealth, node: Node, zone: str | None) -> Element:
+    """Render a node's name, zone, resource states, last report time and Pacemaker state."""
+    context, report = cluster.addresses[0].context, node.report
+    # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
+    is_reachable = not readiness.unreachable_reason(context, node)
+    pacemaker = report.pacemaker_state if report and is_reachable else "unknown"
+    report_age = format_age(context.now_ms - report.sent_at_ms) if report else "never"
+    # dict.fromkeys removes repeats of "not reporting" and keeps the order.
+    states = dict.fromkeys(_describe_resource_state(health, node) for health in cluster.addresses)
     return element(
         "tr",
         element("th", node.name, " ", element("span", node.instance_id, class_="id"), scope="row"),
-        element("td", zone),
-        element("td", ", ".join(dict.fromkeys(does(each, node) for each in cluster.addresses))),
-        element(
-            "td", format_age(case.now_ms - report.sent_at_ms) if report else "never", class_="heard"
-        ),
-        element("td", pacemaker, class_="pcmk" if pacemaker == "online" else "pcmk bad"),
+        element("td", zone or "unknown"),
+        element("td", ", ".join(states)),
+        element("td", report_age, class_="last-report"),
+        element("td", pacemaker, class_="pacemaker" if pacemaker == "online" else "pacemaker bad"),
     )
 
 
-def _line(line: HistoryEntry, now_ms: int) -> Element:
-    about = ", ".join(
-        filter(None, (format_age(now_ms - line.at_ms), format_time(line.at_ms), line.rule))
-    )
-    return element("li", line.message, element("div", about, class_="dim"))
-
-
-# A cluster as a picture: its nodes in their zones, who has which address, and who reaches whom.
-#
-# SVG without a script. What it shows is also said in words, for those who do not see it.
-
-WIDTH, HEIGHT, GAP, PILL, STEP = 160, 84, 48, 28, 36
-MOST_LETTERS = 18
-_DOES = {"started": "running", "starting": "starting", "stopped": "not running", "failed": "failed"}
-_LINKS = {
-    "sees": "reach each other",
-    "cut": "do not reach each other",
-    "lost": "do not both report",
-}
-
-
-def labels(nodes: Collection[Node]) -> dict[str, str]:
-    """What each node is called where room is scarce, by instance id: its name without the domain.
-
-    Two nodes never share a label, not even if both report under the same name.
-    """
-    hosts = Counter(node.name.partition(".")[0] for node in nodes)
-    names, found = Counter(node.name for node in nodes), {}
-    for node in nodes:
-        host = node.name.partition(".")[0]
-        label = host if hosts[host] == 1 and not host.isdigit() else node.name
-        found[node.instance_id] = label if names[node.name] == 1 else node.instance_id
-    return found
-
-
-def does(served: AddressHealth, node: Node) -> str:
-    """What a node last said of the resource of an address."""
-    if unreachable_reason(served.context, node):
+def _describe_resource_state(health: AddressHealth, node: Node) -> str:
+    """Return a label, such as "running eip", for the state of an address's resource on a node."""
+    if readiness.unreachable_reason(health.context, node):
         return "not reporting"
-    state = _DOES.get(served.context.resource_state(node), "cannot tell of")
-    return f"{state} {served.context.address.resource}"
+    template = _RESOURCE_STATE_LABELS.get(health.context.resource_state(node), "{} state unknown")
+    return template.format(health.context.address.resource)
 
 
-def picture(cluster: ClusterHealth, nodes: Sequence[Node], zones: Mapping[str, str]) -> Element:
-    """The nodes side by side, each with the addresses that it has above it."""
-    called, first = labels(nodes), cluster.addresses[0]
-    held = [
-        [a.context.address.ip for a in cluster.addresses if a.context.location is n] for n in nodes
-    ]
-    top, parts, said = STEP * max(map(len, held), default=0) + 2, list[Element](), list[str]()
-    for at, (node, addresses) in enumerate(zip(nodes, held, strict=True)):
-        left = 2 + at * (WIDTH + GAP)
-        zone, tone = zones.get(node.instance_id, ""), _tone(cluster, node)
-        parts += [
-            _rectangle(left, top, HEIGHT, 6, f"node {tone}"),
-            _text(called[node.instance_id], left + 10, top + 25, "name"),
-            _text(does(first, node), left + 10, top + 47, f"t-{tone}"),
-            _text(zone or "zone unknown", left + 10, top + 69, "t-dim"),
+def _render_history(history: Sequence[HistoryEntry], now_ms: int) -> Element:
+    """Render the newest history entries, each with its age, its time and the rule that applied."""
+    items = []
+    for entry in history[:HISTORY_ENTRIES_SHOWN]:
+        details = [format_age(now_ms - entry.at_ms), format_time(entry.at_ms), entry.rule]
+        footer = element("div", ", ".join(filter(None, details)), class_="dim")
+        items.append(element("li", entry.message, footer))
+    return element("ul", *items) if items else element("p", "No history yet.")
+
+
+# The cluster diagram
+
+
+def render_diagram(
+    cluster: ClusterHealth, nodes: Sequence[Node], zones: Mapping[str, str]
+) -> Element:
+    """Render an SVG diagram of the nodes, their addresses and the connections between them.
+
+    The nodes are boxes in a row, in the given order. Each address is a badge above the node that
+    has it, and a line between adjacent boxes shows whether those nodes can reach each other. The
+    SVG uses no scripts, and its title gives the same information as text for screen readers.
+
+    `zones` maps instance IDs to Availability Zones. The cluster must have at least one address.
+    """
+    labels = build_node_labels(nodes)
+    addresses_per_node = [_list_addresses_on(cluster, node) for node in nodes]
+    # The boxes start below the tallest stack of badges. The diagram has a margin of 2 pixels.
+    top = 2 + BADGE_PITCH_PX * max(map(len, addresses_per_node), default=0)
+    node_pitch = NODE_WIDTH_PX + NODE_GAP_PX
+    shapes, alt_text = [], []
+    for index, node in enumerate(nodes):
+        ips = [health.context.address.ip for health in addresses_per_node[index]]
+        left = 2 + index * node_pitch
+        zone, color = zones.get(node.instance_id), _get_node_color(cluster, node)
+        resource_state = _describe_resource_state(cluster.addresses[0], node)
+        shapes += [
+            _draw_rectangle(left, top, NODE_HEIGHT_PX, 6, f"node {color}"),
+            _draw_text(labels[node.instance_id], left + 10, top + 25, "name"),
+            _draw_text(resource_state, left + 10, top + 47, f"text-{color}"),
+            _draw_text(zone or "zone unknown", left + 10, top + 69, "text-dim"),
         ]
-        for number, address in enumerate(addresses, 1):
-            parts.append(_rectangle(left, top - STEP * number, PILL, PILL // 2, "pill"))
-            parts.append(_text(address, left + WIDTH // 2, top - STEP * number + 19, "on"))
-        has = f", and has {join_names(addresses)}" if addresses else ""
-        said.append(f"{node.name}{f' in {zone}' if zone else ''}: {does(first, node)}{has}.")
-    for at, (a, b) in enumerate(pairwise(nodes), 1):
-        link, right, y = _link(first.context, a, b), 2 + at * (WIDTH + GAP), top + HEIGHT // 2
-        parts.append(element("path", class_=link, d=f"M{right - GAP} {y}H{right}"))
-        parts += [_text("✕", right - GAP // 2 - 5, y - 6, "t-bad")] if link == "cut" else []
-        said.append(f"{a.name} and {b.name} {_LINKS[link]}.")
-    width = 4 + max(len(nodes), 1) * (WIDTH + GAP) - GAP
-    size = {"viewBox": f"0 0 {width} {top + HEIGHT + 2}"}
-    size["style"] = f"max-width:{width * 11 // 10}px"  # A small cluster is not blown up.
-    return element("svg", element("title", " ".join(said)), *parts, role="img", **size)
+        for position, ip in enumerate(ips, 1):
+            y = top - BADGE_PITCH_PX * position
+            shapes.append(_draw_rectangle(left, y, BADGE_HEIGHT_PX, BADGE_HEIGHT_PX // 2, "badge"))
+            shapes.append(_draw_text(ip, left + NODE_WIDTH_PX // 2, y + 19, "badge-text"))
+        zone_phrase = f" in {zone}" if zone else ""
+        ip_phrase = f", and has {join_names(ips)}" if ips else ""
+        alt_text.append(f"{node.name}{zone_phrase}: {resource_state}{ip_phrase}.")
+    for index, (left_node, right_node) in enumerate(pairwise(nodes), 1):
+        status = _get_link_status(cluster.addresses[0].context, left_node, right_node)
+        end_x, y = 2 + index * node_pitch, top + NODE_HEIGHT_PX // 2
+        shapes.append(element("path", class_=status, d=f"M{end_x - NODE_GAP_PX} {y}H{end_x}"))
+        if status == "partitioned":
+            shapes.append(_draw_text("✕", end_x - NODE_GAP_PX // 2 - 5, y - 6, "text-bad"))
+        alt_text.append(f"{left_node.name} and {right_node.name} {_LINK_DESCRIPTIONS[status]}.")
+    width = 4 + max(len(nodes), 1) * node_pitch - NODE_GAP_PX
+    size = {"viewBox": f"0 0 {width} {top + NODE_HEIGHT_PX + 2}"}
+    # The browser may enlarge the diagram by 10% at most, so that a small cluster is not oversized.
+    size["style"] = f"max-width:{width * 11 // 10}px"
+    return element("svg", element("title", " ".join(alt_text)), *shapes, role="img", **size)
 
 
-def _tone(cluster: ClusterHealth, node: Node) -> str:
-    own = [problem.severity for problem in cluster.problems if problem.subject == node.instance_id]
-    held = [
-        CRITICAL if each.outage else None
-        for each in cluster.addresses
-        if each.context.location is node
-    ]
-    return TONES[min([*own, *held] or [INFO], key=list(TONES).index)]
+def _list_addresses_on(cluster: ClusterHealth, node: Node) -> list[AddressHealth]:
+    """Return the cluster's addresses that are currently on the node."""
+    return [health for health in cluster.addresses if health.context.location is node]
 
 
-def _link(case: RuleContext, a: Node, b: Node) -> str:
-    heard = [
-        (n.report, other)
-        for n, other in ((a, b), (b, a))
-        if n.report and not unreachable_reason(case, n)
-    ]
-    if any(other.name not in said.members or other.name in said.suspects for said, other in heard):
-        return "cut"
-    return "sees" if heard[1:] else "lost"
+def _get_node_color(cluster: ClusterHealth, node: Node) -> str:
+    """Return the CSS color class for a node's box in the diagram.
+
+    The color shows the worst severity among the node's problems and the addresses on the node. An
+    address counts as critical during an outage and as healthy (None) otherwise. A node that has
+    neither a problem nor an address gets the neutral color of the INFO severity.
+    """
+    problems = [problem for problem in cluster.problems if problem.subject == node.instance_id]
+    severities = [CRITICAL if item.outage else None for item in _list_addresses_on(cluster, node)]
+    severities += [problem.severity for problem in problems]
+    # The keys of SEVERITY_CLASSES are ordered worst first.
+    return SEVERITY_CLASSES[min(severities or [INFO], key=list(SEVERITY_CLASSES).index)]
 
 
-def _rectangle(x: int, y: int, height: int, corner: int, class_: str) -> Element:
-    size = {"width": f"{WIDTH}", "height": f"{height}", "rx": f"{corner}"}
-    return element("rect", class_=class_, x=f"{x}", y=f"{y}", **size)
+def _get_link_status(context: RuleContext, first: Node, second: Node) -> str:
+    """Return whether two nodes can reach each other, according to their current reports.
+
+    The result is "partitioned" if either node reports that the other has left the Corosync
+    membership or is suspected to have failed. Otherwise, it is "connected" if both nodes are
+    reporting, and "unknown" if they are not.
+    """
+    status = "connected"
+    for node, peer in ((first, second), (second, first)):
+        if not node.report or readiness.unreachable_reason(context, node):
+            status = "unknown"
+        elif peer.name not in node.report.members or peer.name in node.report.suspects:
+            return "partitioned"
+    return status
 
 
-def _text(text: str, x: int, y: int, class_: str) -> Element:
-    """A text that fits into a node: the rest of a long name is in the table below."""
-    short = text if len(text) <= MOST_LETTERS else f"{text[: MOST_LETTERS - 1]}…"
-    return element("text", short, x=f"{x}", y=f"{y}", class_=class_)
+def _draw_rectangle(x: int, y: int, height: int, corner_radius: int, class_: str) -> Element:
+    """Draw a rounded SVG rectangle that is as wide as a node's box. Arguments are in pixels."""
+    size = {"width": str(NODE_WIDTH_PX), "height": str(height), "rx": str(corner_radius)}
+    return element("rect", class_=class_, x=str(x), y=str(y), **size)
 
 
-# The last move of a cluster as a line of time, from the old node's last report to service.
+def _draw_text(text: str, x: int, y: int, class_: str) -> Element:
+    """Draw SVG text, truncated to fit in a node's box. The node table shows the full text."""
+    if len(text) > MAX_DIAGRAM_TEXT_CHARS:
+        text = f"{text[: MAX_DIAGRAM_TEXT_CHARS - 1]}…"
+    return element("text", text, x=str(x), y=str(y), class_=class_)
 
-LATELY_MS = 600_000
-"""What was longer before the decision is no part of the move."""
+
+# The timeline of the last move
 
 
-def last_move(lines: Sequence[HistoryEntry], cases: Sequence[RuleContext]) -> list[Element]:
-    """Its reason, and its stages with the time since the one before; nothing without a move."""
-    grant = next((line for line in lines if line.kind == "grant"), None)
-    case = next((c for c in cases if grant and c.address.resource == grant.resource), None)
-    if grant is None or case is None:
+def _render_last_move(
+    history: Sequence[HistoryEntry], contexts: Sequence[RuleContext]
+) -> list[Element]:
+    """Render the reason for the cluster's most recent move and a timeline of its stages.
+
+    The first stage shows its time, and each later stage shows the delay since the previous stage.
+    The result is empty if `history` (newest first) has no grant, or if the address of the newest
+    grant no longer exists. `contexts` has one item for each address of the cluster.
+    """
+    grant = next((entry for entry in history if entry.kind == "grant"), None)
+    contexts_by_resource = {context.address.resource: context for context in contexts}
+    if grant is None or grant.resource not in contexts_by_resource:
         return []
-    stages = sorted(_stages(grant, lines, case), key=lambda stage: stage[0])
-    steps, before_ms = [], 0
-    for at_ms, what in (stage for stage in stages if stage[0] > grant.at_ms - LATELY_MS):
-        after = f"+{(at_ms - before_ms) / 1000:.2f} s" if before_ms else format_time(at_ms)
-        steps.append(element("li", element("div", after, class_="dim"), what))
-        before_ms = at_ms
-    # An entry from an older release has only its full text.
+    stages = _find_move_stages(grant, history, contexts_by_resource[grant.resource])
+    items, previous_ms = [], 0
+    for at_ms, label in sorted(stages, key=lambda stage: stage[0]):
+        if at_ms > grant.at_ms - MAX_MOVE_LEAD_TIME_MS:
+            time = f"+{(at_ms - previous_ms) / 1000:.2f} s" if previous_ms else format_time(at_ms)
+            items.append(element("li", element("div", time, class_="dim"), label))
+            previous_ms = at_ms
+    # An entry from an older release has no separate reason, so its full message is shown.
     reason = element("p", f"Reason: {grant.facts.reason or grant.message}.")
-    return [reason, element("ol", *steps, class_="time")]
+    return [reason, element("ol", *items, class_="timeline")]
 
 
-def _stages(
-    grant: HistoryEntry, lines: Sequence[HistoryEntry], case: RuleContext
+def _find_move_stages(
+    grant: HistoryEntry, history: Sequence[HistoryEntry], context: RuleContext
 ) -> Iterator[tuple[int, str]]:
-    """The reports that were known then are its evidence; what came after is in the state."""
-    address, before = case.address, (grant.resource, grant.term - 1)
-    orders = [each for each in lines if each.rule in ("failover", "switchover")]
-    for order in [each for each in orders if (each.resource, each.term) == before][:1]:
-        yield order.at_ms, f"{order.rule} requested"
-    for instance, report in json.loads(grant.evidence or "{}").items():
-        state, name = report["resources"].get(grant.resource), report["node"]
-        at_ms = report["received_at_ms"] - report["late_ms"]
-        if state in ("starting", "started"):
-            is_new = instance == address.holder
-            yield at_ms, f"{name} asked for the address" if is_new else f"last report of {name}"
-    yield grant.at_ms, "decided"
-    if address.term == grant.term and case.holder and case.holder.report:
-        yield from [] if case.is_moving else [(address.changed_at_ms, "EC2 moved it")]
-        said = get_reported_resource(case, case.holder)
-        runs_ms = case.holder.report.sent_at_ms - said.for_ms
-        if said.state == "started" and runs_ms >= grant.at_ms:
-            yield max(runs_ms, address.changed_at_ms), f"{case.holder.name} runs {address.resource}"
+    """Yield the time in milliseconds and the label of each stage of a move, in no fixed order.
+
+    The stages before the grant come from the history and from `grant.evidence`, which holds the
+    node reports that were known at the time. The later stages come from the current state.
+    """
+    address, holder = context.address, context.holder
+    # If an operator requested the move, the request was recorded in the term before the grant.
+    for entry in history:
+        is_previous_term = entry.resource == grant.resource and entry.term == grant.term - 1
+        if is_previous_term and entry.rule in ("failover", "switchover"):
+            yield entry.at_ms, f"{entry.rule} requested"
+            break
+    for instance_id, report in json.loads(grant.evidence or "{}").items():
+        if report["resources"].get(grant.resource) in ("starting", "started"):
+            sent_at_ms = report["received_at_ms"] - report["late_ms"]
+            if instance_id == address.holder:
+                yield sent_at_ms, f"{report['node']} requested the IP"
+            else:
+                yield sent_at_ms, f"last report from {report['node']}"
+    yield grant.at_ms, "move approved"
+    # The current state describes this move only if no later grant has started a new term.
+    if address.term == grant.term and holder and holder.report:
+        if not context.is_moving:
+            yield address.changed_at_ms, "IP moved in EC2"
+        resource = readiness.get_reported_resource(context, holder)
+        # `for_ms` is how long the resource had been in its state when the report was sent.
+        started_at_ms = holder.report.sent_at_ms - resource.for_ms
+        if resource.state == "started" and started_at_ms >= grant.at_ms:
+            label = f"{address.resource} started on {holder.name}"
+            yield max(started_at_ms, address.changed_at_ms), label
