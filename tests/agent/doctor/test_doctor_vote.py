@@ -62,7 +62,7 @@ def test_it_says_where_the_vote_is_away_and_does_not_advise_two_node(
     [
         (VOTING, "ignore", True, "--quorum-device"),
         (VOTING, "freeze", False, "--quorum-device"),
-        (edited(VOTING, "timeout (u32) = 3000", "timeout (u32) = 30000"), "stop", True, "-vote"),
+        (edited(VOTING, "timeout (u32) = 3000", "timeout (u32) = 30000"), "stop", True, "-device"),
         (f"{VOTING}\nnodelist.node.2.nodeid (u32) = 3\n", "freeze", True, "--quorum-device off"),
     ],
     ids=["ignore", "no constraint", "sync_timeout", "three nodes"],
