@@ -1,4 +1,8 @@
-"""The API function: runs operators' requests. `events/invoke/` has sample payloads."""
+"""Entry point of the API function, which runs operators' commands such as `status` and `failover`.
+
+The `eip-arbiter` CLI and the dashboard's buttons invoke this function. `events/invoke/` has sample
+payloads.
+"""
 
 from __future__ import annotations
 
@@ -26,5 +30,5 @@ handler = ApiHandler(dependencies)
 
 @logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any]:
-    """Run one request and return its response."""
+    """Run the action that the payload names, and return the JSON response."""
     return handler(event, context)

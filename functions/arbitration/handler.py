@@ -1,7 +1,8 @@
-"""The arbitration function: receives node reports and EC2 state changes, and moves addresses.
+"""Entry point of the arbitration function, which moves floating IPs between a cluster's nodes.
 
-Heartbeats keep this function's execution environment warm for a failover. That is why one function
-both decides and moves, and why every client that a move needs is created at startup.
+The function receives the nodes' reports and EC2's instance state changes. The periodic reports keep
+its execution environment warm, so that a failover rarely waits for a cold start. For that reason,
+the same function both decides on a move and calls EC2, and its AWS clients are created at startup.
 """
 
 from __future__ import annotations
@@ -22,5 +23,9 @@ handler = ArbitrationHandler(app.create_arbiter(), encode_state_response)
 
 @logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, Any] | None:
-    """Handle one EventBridge event or one request to the function URL."""
+    """Handle one EventBridge event or one request to the function URL.
+
+    Returns:
+        The HTTP response for a request to the function URL, or None for an EventBridge event.
+    """
     return handler(event, context)

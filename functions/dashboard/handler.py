@@ -1,4 +1,7 @@
-"""The dashboard function: a CloudWatch custom widget with a table of clusters and their pages."""
+"""Entry point of the dashboard function, which renders a CloudWatch custom widget.
+
+The widget shows a table of all clusters, or the details of one cluster.
+"""
 
 from __future__ import annotations
 
@@ -27,5 +30,8 @@ dashboard = Dashboard(
 
 @logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> str:
-    """Return the widget's HTML. This changes nothing; the buttons call the API function."""
+    """Return the widget's HTML.
+
+    This function only reads. Buttons that change a cluster invoke the API function instead.
+    """
     return dashboard.render(event if isinstance(event, dict) else {}, context.invoked_function_arn)

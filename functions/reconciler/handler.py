@@ -1,4 +1,8 @@
-"""The reconciler function: once a minute, does the work that no report triggers, and alerts."""
+"""Entry point of the reconciler function, which checks all clusters once a minute.
+
+The function does the work that no node report triggers, such as comparing the stored state with
+EC2, and it sends alerts about problems.
+"""
 
 from __future__ import annotations
 
@@ -27,5 +31,5 @@ reconciler = Reconciler(
 
 @logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> dict[str, int]:
-    """Check every cluster once."""
+    """Check every cluster once, and return summary counts."""
     return reconciler(event, context)

@@ -1,4 +1,4 @@
-# What `sam build` runs for this layer: pure Python, so a copy is the whole build.
+# `sam build` runs this target. The layer is pure Python, so the build only copies the source.
 build-Contract:
 	mkdir -p "$(ARTIFACTS_DIR)/python"
 	cp -R src/eip_contract "$(ARTIFACTS_DIR)/python/"

@@ -39,7 +39,7 @@ def problems_of(environment: Mapping[str, str]) -> list[str]:
     with pytest.raises(SettingsError) as refused:
         read_settings(environment)
     head, _, tail = str(refused.value).partition(": ")
-    assert head == "the settings do not hold"
+    assert head == "invalid settings"
     return tail.split("; ")
 
 

@@ -1,7 +1,11 @@
-"""The wiring that the four Lambda functions share.
+"""Creates the settings, the logger and the AWS clients that the four Lambda functions share.
 
-The arbitration function imports this module, so it must not import code that only the other
-functions need. Each module in `functions/` adds the parts of its own function.
+It also builds the `Arbiter`, the control loop that decides which node gets a floating IP and then
+moves the IP in EC2.
+
+The arbitration function imports this module, and a slow cold start of that function can delay a
+failover. This module must therefore not import code that only the other functions need. Each
+handler in `functions/` adds the parts for its own function.
 """
 
 from __future__ import annotations
@@ -29,11 +33,16 @@ if TYPE_CHECKING:
 
 
 class App:
-    """The settings, log and AWS clients of one Lambda execution environment.
+    """The settings, the logger and the AWS clients of one Lambda execution environment.
 
     Args:
         environment: The function's environment variables.
-        create_client: `boto3.client`.
+        create_client: `boto3.client`, or a replacement with the same signature.
+
+    Attributes:
+        settings: The validated settings.
+        telemetry: Writes logs and metrics.
+        dynamodb: The client for the state table.
 
     Raises:
         SettingsError: The environment is invalid. The message lists every problem.
@@ -41,20 +50,23 @@ class App:
 
     def __init__(self, environment: Mapping[str, str], create_client: Callable[..., Any]) -> None:
         self.settings = read_settings(environment)
-        # This comes before the first client, because it stops botocore from logging where it found
-        # its credentials.
+        # Set up logging before creating the first client. Otherwise, botocore would log where it
+        # found its credentials.
         self.telemetry = PowertoolsTelemetry(self.settings.stack_name)
         self.dynamodb: DynamoDBClient = create_client("dynamodb", config=DYNAMODB_CONFIG)
         self._create_client = create_client
 
     @cached_property
     def ec2(self) -> EC2Client:
-        """The EC2 client for moves. The dashboard function never creates it."""
+        """Return the EC2 client that moves floating IPs.
+
+        The client is created on first use, because the dashboard function does not need it.
+        """
         client: EC2Client = self._create_client("ec2", config=EC2_CONFIG)
         return client
 
     def create_arbiter(self) -> Arbiter:
-        """Create the arbiter and every client that a move needs."""
+        """Create the arbiter and the AWS clients that it needs to move a floating IP."""
         events = self._create_client("events", config=EVENTS_CONFIG)
         return build_arbiter(
             self.settings,
@@ -74,7 +86,17 @@ def build_arbiter(
     events: EventBridgeClient,
     for_routes: Ec2ClientFactory | None = None,
 ) -> Arbiter:
-    """Build an arbiter that uses these clients. See `build_ec2` for `for_routes`."""
+    """Build an arbiter from existing AWS clients.
+
+    Args:
+        settings: The function's settings.
+        dynamodb: The client for the state table.
+        ec2: The client that looks up instances and moves Elastic IPs.
+        telemetry: Writes logs and metrics.
+        events: The client that publishes notifications to EventBridge.
+        for_routes: Creates the EC2 clients that read and change route tables, if the stack moves
+            private IPs by changing routes. By default, those clients are based on `settings`.
+    """
     ec2_adapter = build_ec2(settings, ec2, for_routes)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
@@ -88,5 +110,5 @@ def build_arbiter(
 
 
 def now_ms() -> int:
-    """Return the arbiter's time, in milliseconds since the epoch."""
+    """Return the current time in milliseconds since the epoch."""
     return time.time_ns() // 1_000_000

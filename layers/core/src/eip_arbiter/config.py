@@ -1,6 +1,7 @@
-"""A function's settings: read once from the environment, checked together, frozen.
+"""Reads a Lambda function's settings from the environment variables that `template.yaml` sets.
 
-Also the time-outs of EC2's client, since a move counts on them.
+The timeouts for EC2 calls are also defined here, because both the EC2 client and the deadline for
+moving a floating IP are based on them.
 """
 
 from __future__ import annotations
@@ -11,40 +12,63 @@ from dataclasses import dataclass
 
 from eip_arbiter.decision.models import Policy
 
-EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS, EC2_RETRY_DELAY_SECONDS = (
-    1,
-    5,
-    1,
-    0.25,
-)
-"""AWS publishes no time for AssociateAddress, and moves happen while a zone is ill: an answer may
-take 5 s. botocore's own retries are off: where EC2's answer has `x-amz-retry-after` they wait up to
-6 s, and then the function would be killed before it says that the address was not moved. A call is
-made again once, after a pause, and only if it failed so soon that both fit into
-`EC2_AGAIN_SECONDS`; the same call from the same grant does no harm if EC2 did it already."""
-EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_RETRY_WINDOW_SECONDS)
-"""The longest that one EC2 call of a move can take, made again or not."""
+EC2_CONNECT_SECONDS = 1
+"""The timeout for connecting to EC2. It is short, so that most of the time is left for the call."""
 
-_NAME, _NUMBER = (".+", "a name"), ("0*[1-9][0-9]*", "a whole number above 0")
-_FORMS = {
-    "STACK_NAME": _NAME,
-    "TABLE_NAME": _NAME,
-    "BUS_NAME": _NAME,
+EC2_READ_SECONDS = 5
+"""The timeout for EC2's response.
+
+It is generous because AWS publishes no latency for AssociateAddress, and because floating IPs are
+often moved while an Availability Zone is impaired.
+"""
+
+EC2_RETRY_WINDOW_SECONDS = 1
+"""A failed EC2 call is retried once, if the retry can start within this time of the first attempt.
+
+The retry is safe, because repeating a call that EC2 has already run does no harm. botocore's own
+retries are disabled, because they wait for up to 6 s if the response has an `x-amz-retry-after`
+header. Lambda would then end the function before it could report that the move failed.
+"""
+
+EC2_RETRY_DELAY_SECONDS = 0.25
+"""The pause before that retry. It counts toward `EC2_RETRY_WINDOW_SECONDS`."""
+
+EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_RETRY_WINDOW_SECONDS)
+"""The longest time that one EC2 call can take, including its retry."""
+
+_REQUIRED_VARIABLES = {
+    "STACK_NAME": (".+", "a name"),
+    "TABLE_NAME": (".+", "a name"),
+    "BUS_NAME": (".+", "a name"),
     "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
     "RUNBOOK_URL": (".*", "a URL or empty"),
-    "DRIFT_SECONDS": _NUMBER,
+    "DRIFT_SECONDS": ("0*[1-9][0-9]*", "a whole number above 0"),
     "ROUTES": ("true|false", "true or false"),
     "ROUTES_ROLE": (".*", "a role or empty"),
 }
+"""For each environment variable, the pattern of a valid value and a description for errors."""
 
 
 class SettingsError(RuntimeError):
-    """The function cannot start; the message lists every problem."""
+    """The function cannot start because of invalid settings. The message lists every problem."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What a function is deployed with."""
+    """The settings that a Lambda function is deployed with.
+
+    Attributes:
+        table_name: The DynamoDB table with the state and the history of all clusters.
+        bus_name: The EventBridge bus on which notifications are published.
+        policy: The timeouts and grace periods that the failover rules use.
+        moves_routes: Whether the stack supports overlay IPs, which are private IPs that are moved
+            by changing routes in VPC route tables.
+        routes_role: The ARN of the IAM role to assume for changing routes, or "" to use the
+            function's own role.
+        stack_name: The name of the CloudFormation stack.
+        topic_arn: The ARN of the SNS topic for alerts.
+        runbook_url: The URL of the runbook that alerts link to. It may be empty.
+    """
 
     table_name: str
     bus_name: str
@@ -57,31 +81,36 @@ class Settings:
 
     @property
     def region(self) -> str:
-        """The stack's."""
+        """Return the stack's AWS Region, which is the fourth field of the topic's ARN."""
         return self.topic_arn.split(":")[3]
 
     @property
     def cli_options(self) -> str:
-        """What a pasted command needs to find this stack."""
+        """Return the `eip-arbiter` options that select this stack, for commands in messages."""
         return f"--stack {self.stack_name} --region {self.region}"
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:
-    """Reads and checks the environment of a function.
+    """Validate a function's environment variables, and return them as settings.
 
     Raises:
-        SettingsError: with all problems in one message.
+        SettingsError: A variable is missing or invalid. The message lists all such variables.
     """
     problems = [
-        f"{name} is {environment.get(name)!r}, not {what}"
-        for name, (form, what) in _FORMS.items()
-        if name not in environment or not re.fullmatch(form, environment[name])
+        f"{name} is {environment.get(name)!r}, not {expected}"
+        for name, (pattern, expected) in _REQUIRED_VARIABLES.items()
+        if name not in environment or not re.fullmatch(pattern, environment[name])
     ]
     if problems:
-        raise SettingsError("the settings do not hold: " + "; ".join(problems))
-    policy = Policy(
-        ec2_call_ms=EC2_CALL_MS, drift_grace_ms=1000 * int(environment["DRIFT_SECONDS"])
+        raise SettingsError("invalid settings: " + "; ".join(problems))
+    drift_grace_ms = 1000 * int(environment["DRIFT_SECONDS"])
+    return Settings(
+        table_name=environment["TABLE_NAME"],
+        bus_name=environment["BUS_NAME"],
+        policy=Policy(ec2_call_ms=EC2_CALL_MS, drift_grace_ms=drift_grace_ms),
+        moves_routes=environment["ROUTES"] == "true",
+        routes_role=environment["ROUTES_ROLE"],
+        stack_name=environment["STACK_NAME"],
+        topic_arn=environment["TOPIC_ARN"],
+        runbook_url=environment["RUNBOOK_URL"],
     )
-    more = environment["ROUTES"] == "true", environment["ROUTES_ROLE"], environment["STACK_NAME"]
-    people = environment["TOPIC_ARN"], environment["RUNBOOK_URL"]
-    return Settings(environment["TABLE_NAME"], environment["BUS_NAME"], policy, *more, *people)

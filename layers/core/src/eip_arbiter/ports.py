@@ -1,9 +1,20 @@
-"""What more than one room needs from the outside, as protocols, and the outcomes they can have.
+"""The interfaces to DynamoDB, EC2 and the log, with their results and errors.
 
-An outcome that is no failure of the program (a stale report, a lost race) is a type, not an
-exception. `MoveFailedError` is caught in `arbitrate`, since a failed move has to be told and left
-for the next report. `StoreUnansweredError` is caught where an operator or the history is concerned;
-of a report it fails the invocation, and the next report says everything again.
+The `aws` package implements these protocols, and the tests replace them with fakes. Expected
+outcomes, such as a stale report or a lost race, are return values and not exceptions.
+
+`arbitration` catches `Ec2Error`, because a failed move must be logged and left for a later retry.
+`StoreError` is caught for operators' commands and for history writes. While a report is processed,
+a `StoreError` fails the invocation, which is safe because the next report has the same information.
+
+Terms:
+    address: A floating IP, which is either an Elastic IP or an overlay IP.
+    overlay IP: A private IP that is moved by changing routes in VPC route tables.
+    state: Everything that is stored about one cluster, in one item with a version number.
+    grant: A committed decision that assigns an address to a node, which is called the holder.
+    term: A counter of an address that increases with each grant.
+    outbox: History entries that are stored in the state until they are copied to the history.
+    tombstone: The position of a removed node's last report, which is kept to reject older reports.
 """
 
 from __future__ import annotations
@@ -17,10 +28,32 @@ from eip_contract.report import NodeReport
 
 from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node, ReportVersion
 
+TAG_CLUSTER = "eip-arbiter:cluster"
+"""The tag that assigns an instance or an Elastic IP to a cluster. Its value is the cluster's ID."""
+
+UNAUTHORIZED = "UnauthorizedOperation"
+"""EC2's error code if IAM denies a call, for example because a resource lacks `TAG_CLUSTER`."""
+
+ALREADY_ASSOCIATED = "Resource.AlreadyAssociated"
+"""EC2's error code if an Elastic IP is associated and the call does not allow reassociation."""
+
+ROUTES_NOT_CHANGED = "RoutesNotChanged"
+"""The arbiter's own code for a failed route change whose cause is not the target node."""
+
+DEADLINE_TOO_NEAR = "DeadlineTooNear"
+"""The arbiter's own code for a call that it did not make because the call might end too late."""
+
 
 @dataclass(frozen=True, slots=True)
 class StaleReport:
-    """A report at least as new is known already: this one is old, doubled or replayed."""
+    """The report was not stored, because the node's stored report is at least as new.
+
+    The rejected report was delayed, duplicated or replayed.
+
+    Attributes:
+        incarnation: The number of the run of the node's agent that sent the stored report.
+        seq: The sequence number of the stored report within that run.
+    """
 
     incarnation: int
     seq: int
@@ -28,61 +61,86 @@ class StaleReport:
 
 @dataclass(frozen=True, slots=True)
 class Unregistered:
-    """The cluster, or this node in it, is not in the state."""
+    """The report was not stored, because its cluster or its node is not registered."""
 
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The change is in the state; `snapshot` is the state right after."""
+    """The write succeeded.
+
+    Attributes:
+        state: The cluster's state immediately after the write.
+    """
 
     state: ClusterState
 
 
 @dataclass(frozen=True, slots=True)
 class Conflict:
-    """Somebody else changed what the change rested on; nothing was written.
+    """The write was rejected, because another writer changed data that the write depended on.
 
-    Not an error: whoever won has the newer snapshot and decides on it. `unsure`: the client had to
-    send the write again, and others wrote since, so its first sending may have been done after all.
+    This is not an error. The other writer has the newer state and makes the next decision.
+
+    Attributes:
+        may_have_committed: True if the client retried the write and other writers have changed the
+            state since. In that case, the first attempt may have succeeded.
     """
 
     may_have_committed: bool = False
 
 
 class StoreError(Exception):
-    """The table refused a call or did not answer it; a write may or may not have been done."""
+    """DynamoDB rejected a call or did not respond. A write may still have been applied."""
 
 
 class Store(Protocol):
-    """Stores the state of clusters. Every write is conditional, and every read is consistent.
+    """Stores the state of clusters. Updates are conditional, and every read is consistent.
 
     A history entry is written together with the change that it describes, and stays in the state's
-    outbox until it is in the history. An entry therefore cannot be lost, and cannot describe a
-    change that did not happen. `flushed` names the versions of outbox entries that are in the
-    history by now. Every method raises `StoreError`.
+    outbox until it is copied to the history. An entry therefore cannot be lost, and cannot describe
+    a change that did not happen.
+
+    Every method raises `StoreError` if DynamoDB fails.
     """
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
-        """Keeps a report if it is newer than the node's last one, and how late it came."""
+        """Store a report if it is newer than the node's stored report.
+
+        Args:
+            report: The node's report.
+            received_at_ms: When the function received the report, in milliseconds since the epoch.
+            late_ms: How long AWS took to deliver the report to the function.
+        """
 
     def record_instance_state(
         self, instance_id: str, state: str, at_ms: int
     ) -> ClusterState | None:
-        """Keeps EC2's word about an instance; None if the instance belongs to no cluster."""
+        """Store an EC2 instance state, such as "stopping", unless a newer event is already stored.
 
-    def read(self, cluster_id: str) -> ClusterState | None:
-        """The newest state of a cluster, None if it is not registered."""
-
-    def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
-        """Adds or refreshes a node; takes the addresses where the state has none at all.
-
-        Two nodes may register first at once, and the tags may change between their looks: the
-        second one's addresses are left to the registry, which makes the state agree.
+        Args:
+            instance_id: The instance that the EC2 event is about.
+            state: The name of the instance's new state.
+            at_ms: The time of the event, in milliseconds since the epoch.
 
         Returns:
-            The cluster that the instance was registered for before, the same one included.
+            The state of the instance's cluster, or None if the instance belongs to no cluster.
+        """
+
+    def read(self, cluster_id: str) -> ClusterState | None:
+        """Return a cluster's current state, or None if the cluster is not registered."""
+
+    def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
+        """Add a node to a cluster or update the node, and create the cluster if necessary.
+
+        `addresses` are stored only if the cluster has no addresses yet. Two nodes of a new cluster
+        may register at the same time and read different tags. The second node's addresses are then
+        ignored here, and `arbitration.discovery` later updates the state to match the tags.
+
+        Returns:
+            The ID of the cluster that the instance was registered in before, which may equal
+            `cluster_id`, or None if the instance was not registered.
         """
 
     def write(
@@ -92,69 +150,70 @@ class Store(Protocol):
         read_set: Collection[ReportVersion] = (),
         entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Replace `before` with `after` and raise the version, as one compare-and-swap.
+        """Replace `before` with `after` and increment the version, as one compare-and-swap.
 
         Only the difference is written, so reports, EC2 events and outbox changes that arrived
-        since `before` was read are kept. A write without a difference still raises the version.
+        since `before` was read are kept. The version increases even if there is no difference.
 
         Args:
             before: The state as the store returned it. Its version must still be current.
             after: The new state. Nodes and outbox entries can be removed here, but not added or
                 changed.
-            read_set: The reports that the change depends on. Each must still be its node's newest.
-                Include the reports of removed nodes if their tombstones are written.
-            entry: The history entry to add to the outbox, with the version after this write.
+            read_set: The reports that the change depends on. The write fails if any of their nodes
+                has sent a newer report. Include a removed node's report if `after` has a new
+                tombstone for that node.
+            entry: A history entry to add to the outbox. Its version must be `before.version + 1`.
         """
 
     def confirm_move(
         self, state: ClusterState, address: Address, flushed: Collection[int] = ()
     ) -> Committed | Conflict:
-        """Writes where EC2 has the address, if the move of the snapshot is still under way.
+        """Record that EC2 has moved an address, if the same move is still in progress.
 
-        A move is known by its term, when it was granted, and its deadline, which whoever takes it
-        over renews.
+        A move is identified by its term, the time of its grant and its deadline. The deadline is
+        included because an invocation that takes over an unfinished move sets a new deadline.
+
+        Args:
+            state: The state in which the move was started.
+            address: The address with its new location in EC2.
+            flushed: The versions of the outbox entries to remove in the same write, because they
+                have been copied to the history.
         """
 
     def append_history(self, entry: HistoryEntry) -> None:
-        """Adds a line to the history; the first writing of a line stays."""
+        """Add an entry to the history. If the entry already exists, it is left unchanged."""
 
     def remove_from_outbox(self, cluster_id: str, flushed: Collection[int]) -> None:
-        """Ends the waiting of lines that are in the history."""
+        """Remove entries from the outbox after they have been copied to the history.
+
+        `flushed` contains the `version` of each entry to remove.
+        """
 
 
 @dataclass(frozen=True, slots=True)
 class Association:
-    """Where EC2 has an Elastic IP."""
+    """The location of a floating IP in EC2.
+
+    Attributes:
+        association_id: The ID of the association between the floating IP and the interface.
+        interface_id: The network interface that receives the floating IP's traffic.
+        private_ip: The private IP that an Elastic IP maps to, or "" for an overlay IP.
+    """
 
     association_id: str
     interface_id: str
     private_ip: str
 
 
-TAG_CLUSTER = "eip-arbiter:cluster"
-UNAUTHORIZED = "UnauthorizedOperation"
-"""What EC2 answers if that tag is missing."""
-
-ALREADY_ASSOCIATED = "Resource.AlreadyAssociated"
-"""EC2's no to an association that takes the address from nobody."""
-
-ROUTES_NOT_CHANGED = "RoutesNotChanged"
-"""Ours where EC2 said no to a change of route tables, and would whatever node it is for."""
-
-
-DEADLINE_TOO_NEAR = "DeadlineTooNear"
-"""The arbiter's own code for a call that it did not make because the call might end too late."""
-
-
 class FailureKind(Enum):
-    """What a failed EC2 call means. `aws.ec2_calls.classify` assigns it to EC2's errors.
+    """The meaning of a failed EC2 call. `aws.clients.classify_error` derives it from the error.
 
     Attributes:
-        DENIED: EC2 refuses this node. Another node may be accepted.
+        DENIED: EC2 refuses the call for this node, but may accept it for another node.
         REJECTED: EC2 refuses the call, and would refuse it for any node.
         THROTTLED: EC2 did not run the call because of its rate limit.
         NOT_SENT: No request that changes anything reached EC2.
-        UNKNOWN: EC2 gave no definite response. The call may have taken effect, or still may.
+        UNKNOWN: EC2 gave no definite response. The call may have taken effect or may do so later.
     """
 
     DENIED = "denied"
@@ -168,8 +227,9 @@ class Ec2Error(Exception):
     """An EC2 call failed or was not made.
 
     Attributes:
-        code: EC2's error code, the name of the client's exception, or a code of this module.
-        kind: What the failure means. Callers decide by this field.
+        code: EC2's error code, the name of a botocore exception, or one of the arbiter's own codes,
+            such as `DEADLINE_TOO_NEAR`.
+        kind: The meaning of the failure. Callers use this field to decide how to continue.
     """
 
     def __init__(self, code: str, message: str, kind: FailureKind = FailureKind.UNKNOWN) -> None:
@@ -179,7 +239,7 @@ class Ec2Error(Exception):
 
     @property
     def is_definite(self) -> bool:
-        """Return True if the call cannot take effect anymore, so that a retry need not wait."""
+        """Return True if the call can no longer take effect, so that a retry need not wait."""
         return self.kind is not FailureKind.UNKNOWN
 
     @property
@@ -194,30 +254,39 @@ class Ec2Error(Exception):
 
 
 class Inventory(Protocol):
-    """What AWS itself says of instances and addresses, by their tags.
+    """Looks up instances and addresses in EC2. Their tags assign them to clusters.
 
-    All raise `MoveFailedError` where EC2 refused or did not answer in time.
+    Every method raises `Ec2Error` if EC2 rejects the call or does not respond in time.
     """
 
     def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
-        """The cluster that the instance is tagged for, "" without the tag, and its facts.
+        """Return the ID of the cluster that an instance is tagged for, and the instance as a node.
 
-        All its Elastic IPs count as its own: whose they are is not known here.
-        None for an instance that EC2 does not know, or no interface of it: it is terminated.
+        The cluster ID is "" if the instance has no cluster tag. `Node.own_elastic_ips` lists all of
+        the instance's Elastic IPs, because this call cannot determine which belong to the cluster.
+
+        The result is None if the instance is unknown to EC2, is terminated, or has no network
+        interface.
         """
 
     def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
-        """The addresses that are tagged for the cluster, with their present associations."""
+        """Return the addresses that are tagged for a cluster, with their current associations."""
 
     def find_sibling_interfaces(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
-        """The interfaces of all instances with the cluster's tag and the profile of such a node."""
+        """Return the network interface IDs of the instances that appear to belong to a cluster.
+
+        These instances have the cluster's tag and the same IAM instance profile as one of `nodes`.
+        """
 
 
 @dataclass(frozen=True, slots=True)
 class TaggedAddresses:
-    """The addresses that EC2 has tagged for a cluster: their tags, and where they are.
+    """The addresses that are tagged for one cluster in EC2.
 
-    `places` are by allocation id, None for nowhere.
+    Attributes:
+        addresses: The addresses, with the settings from their tags.
+        associations: The location of each address by allocation ID, or None for an address that is
+            not associated.
     """
 
     addresses: tuple[Address, ...] = ()
@@ -226,34 +295,43 @@ class TaggedAddresses:
 
 @dataclass(frozen=True, slots=True)
 class TagScan:
-    """The addresses that EC2 has tagged, by cluster.
+    """The result of searching EC2 for the tagged addresses of all clusters or of one cluster.
 
-    `untold`: by kind of address, why EC2 did not tell of it: nothing is known of those then.
+    Attributes:
+        clusters: The tagged addresses, by cluster ID.
+        describe_errors: The error message for each kind of address (`Address.kind`) whose lookup
+            failed. The scan has no information about addresses of those kinds.
     """
 
     clusters: Mapping[str, TaggedAddresses] = field(default_factory=dict)
     describe_errors: Mapping[str, str] = field(default_factory=dict)
 
-    def for_cluster(self, snapshot: ClusterState) -> TaggedAddresses:
-        """Those of a cluster. What EC2 did not tell of is taken to be as the state has it."""
-        found = self.clusters.get(snapshot.cluster_id, TaggedAddresses())
-        unseen = [a for a in snapshot.addresses.values() if a.kind in self.describe_errors]
-        places = {address.allocation_id: _recorded(snapshot, address) for address in unseen}
-        return TaggedAddresses((*found.addresses, *unseen), {**found.associations, **places})
+    def for_cluster(self, state: ClusterState) -> TaggedAddresses:
+        """Return the tagged addresses of one cluster.
+
+        If the lookup failed for a kind of address, the addresses of that kind are copied from
+        `state`. Otherwise, a failed lookup would suggest that their tags had been removed.
+        """
+        tagged = self.clusters.get(state.cluster_id, TaggedAddresses())
+        addresses, associations = list(tagged.addresses), dict(tagged.associations)
+        for address in state.addresses.values():
+            if address.kind in self.describe_errors:
+                addresses.append(address)
+                associations[address.allocation_id] = _get_stored_association(state, address)
+        return TaggedAddresses(tuple(addresses), associations)
 
 
-def _recorded(snapshot: ClusterState, address: Address) -> Association | None:
-    """Where an address is by the state."""
-    node = snapshot.nodes.get(address.holder or "")
+def _get_stored_association(state: ClusterState, address: Address) -> Association | None:
+    """Return an address's location according to the stored state, or None if it has none."""
+    node = state.nodes.get(address.holder or "")
     if not address.association_id or not address.interface_id or node is None:
         return None
-    lacks = node.interface_problem(address.private_ip_index)
-    private_ip = "" if lacks else node.private_ip(address.private_ip_index)
+    private_ip = node.private_ip(address.private_ip_index)
     return Association(address.association_id, address.interface_id, private_ip)
 
 
 class Telemetry(Protocol):
-    """The log and the metrics.
+    """Writes logs and metrics.
 
     A `message` is always a string literal, so that operators can search for it. Everything that
     varies goes in `fields`, such as `cluster`, `resource`, `address`, `active_node`, `term`,
@@ -261,7 +339,7 @@ class Telemetry(Protocol):
     """
 
     def info(self, message: str, **fields: Any) -> None:
-        """Log a decision or a change. A steady-state heartbeat must not log anything."""
+        """Log a decision or a change. A routine report that changes nothing must not be logged."""
 
     def warning(self, message: str, **fields: Any) -> None:
         """Log a request that was refused."""
@@ -273,14 +351,14 @@ class Telemetry(Protocol):
         """Log and count a report or an event that was rejected and changed no state."""
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
-        """Add to a metric of the cluster."""
-
-
-# The port that moves addresses: `arbitrate` calls it, and `aws` has each kind behind it.
+        """Add `value` to one of a cluster's CloudWatch metrics."""
 
 
 class FloatingIps(Protocol):
-    """The calls that move one kind of floating IP. Each raises `MoveFailedError`."""
+    """Moves one kind of floating IP: either Elastic IPs or overlay IPs.
+
+    Every method raises `Ec2Error` if EC2 rejects the call or does not respond in time.
+    """
 
     def associate(
         self,
@@ -293,11 +371,17 @@ class FloatingIps(Protocol):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        """Puts the address there; returns the association id.
+        """Move a floating IP to a network interface, and return the new association ID.
 
-        `instance_id`: as `Node.sole_instance`, another name for the same place.
-        `allow_reassociation`: If False, EC2 refuses the call when the IP is already associated.
-        `trust_describe`: If True, Describe results are recent enough to reflect this grant.
+        Args:
+            allocation_id: The floating IP's `Address.allocation_id`.
+            interface_id: The network interface that receives the floating IP.
+            private_ip: The interface's private IP that an Elastic IP maps to.
+            instance_id: The interface's instance if that instance has no other interface, or "".
+                EC2 then accepts either ID as the target, so the other ID is tried if one is denied.
+            allow_reassociation: If False, EC2 refuses to move an Elastic IP that is associated.
+            trust_describe: True if EC2's eventually consistent Describe calls are known to be up to
+                date. Route tables that already point to the interface are then skipped.
         """
 
     def dry_run(
@@ -306,24 +390,29 @@ class FloatingIps(Protocol):
         """Return the code with which EC2 would refuse `associate`, or None if it would accept it.
 
         Raises:
-            MoveFailedError: The dry run was throttled or got no definite response.
+            Ec2Error: The dry run was throttled or got no definite response.
         """
 
     def disassociate(self, association_id: str) -> None:
-        """Removes this association only; one that is gone already is no error."""
+        """Remove exactly this association, or do nothing if it no longer exists."""
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """Where EC2 says that the address is, asked after so long."""
+        """Wait for `after_ms`, and then return a floating IP's location according to EC2.
 
-
-# The modules in `functions/` pass AWS clients to the handlers. The tests and the
-# simulation call the same handlers with fakes, so they cannot wire the product differently.
+        The result is None if the IP is not associated. EC2 is eventually consistent, so the result
+        may not reflect a recent move.
+        """
 
 
 class LambdaContext(Protocol):
     """The parts of Lambda's context object that the handlers use.
 
+    The tests and the simulation call the same handlers as Lambda does, with a fake context.
     See https://docs.aws.amazon.com/lambda/latest/dg/python-context.html
+
+    Attributes:
+        aws_request_id: The ID of the invocation.
+        invoked_function_arn: The ARN that was used to invoke the function.
     """
 
     aws_request_id: str

@@ -1,4 +1,8 @@
-"""What sentences are made of: durations, lists, and text that somebody else wrote."""
+"""Helpers for messages: formats times, lists and commands, and sanitizes untrusted text.
+
+Untrusted text is any text that comes from a node, an operator or a tag. Messages are forwarded to
+email and chat, where such text must not become a link, a mention or markup.
+"""
 
 from __future__ import annotations
 
@@ -7,74 +11,101 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
-_HARMLESS = str.maketrans(dict(zip('<>"“”`\\', "()''''/", strict=True)))
-"""Slack obeys `<...>` and backticks. EventBridge's templates do not escape `"` and `\\`."""
-_LINK = re.compile(r":(?=//)|(?<=\w)\.(?=[a-z]{2})(?!(service|socket|mount)\b)", re.IGNORECASE)
-"""What makes mail and chat programs see a link. The names of systemd's units are left alone."""
+_DURATION_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
+"""Each unit's symbol, its length in seconds, and the count at which the next unit takes over."""
+
+_SAFE_REPLACEMENTS = str.maketrans(dict(zip('<>"“”`\\', "()''''/", strict=True)))
+"""Replacements for the characters that are unsafe in a message.
+
+Slack interprets angle brackets and backticks. EventBridge input transformers do not escape double
+quotes and backslashes. Curly quotes could end the quotation that `quote_untrusted` adds.
+"""
+
+_LINK_SEPARATOR = re.compile(
+    r":(?=//)|(?<=\w)\.(?=[a-z]{2})(?!(service|socket|mount)\b)", re.IGNORECASE
+)
+"""Matches the colon of a URL or a dot in a domain name, but not the dot in a systemd unit name."""
 
 
 def sanitize(text: str) -> str:
-    """Foreign text that no program takes for a link, a mention or markup."""
-    text = "".join(c if c.isprintable() else " " for c in text).translate(_HARMLESS)
+    """Return untrusted text in a form that is not rendered as a link, a mention or markup."""
+    text = "".join(char if char.isprintable() else " " for char in text)
+    text = text.translate(_SAFE_REPLACEMENTS)
+    # Insert a space into mentions (@here), HTML entities (&lt;) and Markdown links ([text](url)).
     text = re.sub(r"(?<![a-zA-Z0-9])@|&(?=#?\w+;)", r"\g<0> ", text).replace("](", "] (")
-    # A line that begins like ours might be pasted.
+    # Break up `eip-arbiter` and `eip-agent` commands, because an operator might mistake them for
+    # the alert's own remediation and run them.
     return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", defang_links(text))
 
 
 def defang_links(text: str) -> str:
-    """`example[.]com`. A node chooses its own name, so mails do this to whole sentences."""
-    return _LINK.sub(r"[\g<0>]", text)
+    """Keep URLs and domain names from becoming links: `example.com` becomes `example[.]com`.
+
+    Notifications apply this to whole messages, because a node chooses its own name, and the name
+    could be a domain name.
+    """
+    return _LINK_SEPARATOR.sub(r"[\g<0>]", text)
 
 
 def quote_untrusted(*texts: str) -> str:
-    """The same in quotation marks, which it cannot contain."""
+    """Sanitize and quote each text, and join the results as `join_names` does."""
+    # The quotes are curly on purpose. The EventBridge input transformers in examples/alerts put
+    # messages inside JSON strings without escaping them, so an ASCII quote would break the JSON.
     return join_names(f"“{sanitize(text)}”" for text in texts)
 
 
 def join_names(names: Iterable[str]) -> str:
-    """`n1, n2 and n3`."""
-    *first, last = names
-    return f"{', '.join(first)} and {last}" if first else last
+    """Join one or more names into an English list, such as `n1, n2 and n3`."""
+    *leading, last = names
+    return f"{', '.join(leading)} and {last}" if leading else last
 
 
 def format_duration(ms: int) -> str:
-    """A duration, as exact as the eye takes in: `95 s`, `12 min`, `30 h`, `4 days`."""
+    """Format a duration, rounded down to one unit: `95 s`, `12 min`, `30 h` or `4 days`.
+
+    A negative duration is shown as `0 s`.
+    """
     seconds = max(0, ms) // 1000
-    for unit, length, most in _UNITS:
-        if seconds // length < most:
-            return f"{seconds // length} {unit}"
+    for symbol, unit_seconds, limit in _DURATION_UNITS:
+        if seconds // unit_seconds < limit:
+            return f"{seconds // unit_seconds} {symbol}"
     return f"{seconds // 86_400} days"
 
 
 def format_age(ms: int) -> str:
-    """The same of something that is past."""
+    """Format the time that has passed since an event, such as `12 min ago`."""
     return f"{format_duration(ms)} ago"
 
 
-# Instants as people read them, in UTC.
-
-
-def format_time(at_ms: int, form: str = "%Y-%m-%d %H:%M:%S UTC") -> str:
-    """An instant in UTC."""
-    return datetime.fromtimestamp(at_ms / 1000, UTC).strftime(form)
+def format_time(at_ms: int, pattern: str = "%Y-%m-%d %H:%M:%S UTC") -> str:
+    """Format milliseconds since the epoch as a UTC time, using a `strftime` pattern."""
+    return datetime.fromtimestamp(at_ms / 1000, UTC).strftime(pattern)
 
 
 def format_deadline(at_ms: int, now_ms: int) -> str:
-    """An instant that is ahead; the date is there only if it is on another day."""
-    same_day = format_time(at_ms, "%Y-%m-%d") == format_time(now_ms, "%Y-%m-%d")
-    return format_time(at_ms, "%H:%M UTC" if same_day else "%Y-%m-%d %H:%M UTC")
+    """Format a future time as `14:30 UTC`, preceded by the date if the time is not today."""
+    is_today = format_time(at_ms, "%Y-%m-%d") == format_time(now_ms, "%Y-%m-%d")
+    return format_time(at_ms, "%H:%M UTC" if is_today else "%Y-%m-%d %H:%M UTC")
 
 
 def format_timestamp(at_ms: int) -> str:
-    """A time of the arbiter's clock as people write it, in UTC."""
-    at = datetime.fromtimestamp(at_ms / 1000, UTC)
-    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    """Format milliseconds since the epoch in ISO 8601, such as `2026-01-31T14:30:00.000Z`."""
+    timestamp = datetime.fromtimestamp(at_ms / 1000, UTC)
+    return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
-    """A request as a command; `options` name the stack. No word of it needs quotes."""
-    words = ["eip-arbiter", request["action"], cluster, request.get("node", "")]
-    for name, option in (("target", "--to"), ("resource", "--resource")):
-        words += [option, request[name]] if name in request else []
-    return " ".join(filter(None, [*words, "--force" if request.get("force") else "", options]))
+    """Return the `eip-arbiter` command line that sends a request to the API function.
+
+    The arguments are not quoted, because valid names contain no shell metacharacters.
+
+    Args:
+        cluster: The cluster's ID.
+        request: The API request: `action`, and optionally `node`, `target`, `resource` and `force`.
+        options: The command-line options that select the stack and the Region.
+    """
+    arguments = ["eip-arbiter", request["action"], cluster, request.get("node", "")]
+    for key, option in (("target", "--to"), ("resource", "--resource")):
+        arguments += [option, request[key]] if key in request else []
+    arguments += ["--force" if request.get("force") else "", options]
+    return " ".join(filter(None, arguments))
