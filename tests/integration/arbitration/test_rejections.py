@@ -10,7 +10,7 @@ from typing import Any, Self
 
 import pytest
 from support.cluster_driver import Cluster
-from support.invocations import Invocations, dead_letters, lines, messages, metrics
+from support.invocations import Invocations, dead_letters, lines, metrics
 from support.local_arbiter import Local
 
 from lab.embedded.cloud import EmbeddedAws
@@ -64,11 +64,13 @@ def assert_rejected(invocation: Invocation, reason: str) -> str:
     assert invocation.error is None
     (line,) = lines(invocation)
     assert (line["level"], line["reason"]) == ("WARNING", reason)
+    assert line["message"] == "Report rejected"
+    assert "error" not in line
     assert metrics(invocation) == [
         ("RejectedReports", "Reason", reason, 1),
         ("RejectedReports", "Stack", "eip-arbiter", 1),
     ]
-    return messages(invocation)
+    return str(line["details"])
 
 
 def as_ours(cluster: Cluster, path: Path) -> Any:
