@@ -163,4 +163,4 @@ class TestWithoutEc2:
 
         slow = replace(local.arbiter, clock=clock)
         answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, arbiter=slow)
-        assert answer["message"] == "EC2 did not answer all questions: it is too slow."
+        assert answer["message"] == "EC2 did not answer all questions: the dry runs took too long."

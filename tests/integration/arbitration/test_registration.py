@@ -208,7 +208,7 @@ def test_a_node_whose_tag_is_gone_has_no_say_once_its_agent_starts_anew(
     instance = cluster.instance("n2")
     untag(aws, instance)
     local.hear(cluster.stands_by("n2", incarnation=2))
-    said = f"n2 ({instance}) lost its tag: it has no say in {cluster.id} now"
+    said = f"n2 ({instance}) lost its tag and was removed from {cluster.id}"
     assert said in str(local.told)
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1")}
     with pytest.raises(ReportRejected, match="is not tagged"):

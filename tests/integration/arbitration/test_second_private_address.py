@@ -61,7 +61,7 @@ def test_what_a_person_put_on_the_primary_one_is_put_back_by_the_watch(
     assert (second.holder, second.address.term) == ("n1", 1)
     assert second.history("update")[0]["message"]["S"] == (
         f"R031: {second.public_ip} is being moved back to n1: "
-        f"EC2 had it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
+        f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
     local.operate({"action": "pause", "cluster": second.id, "minutes": 60})
     second.world.associate("n1")

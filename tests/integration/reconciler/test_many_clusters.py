@@ -13,13 +13,13 @@ from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter.reconciler.loop import (
-    DRY_MS,
+    DRY_RUN_CLUSTERS_PER_MINUTE,
+    DRY_RUN_TIME_LIMIT_MS,
     DRY_RUNS_PER_MINUTE,
-    IN_TURN,
-    STUCK_MS,
+    STUCK_MOVE_AGE_MS,
     DryRunBudget,
-    _in_turn,
-    _is_moving,
+    _has_active_move,
+    _rotate_clusters,
 )
 from support.builders import NOW, POLICY, address, snapshot
 from support.local_reconciler import OnlyOne, Watched
@@ -36,24 +36,28 @@ def test_a_cluster_of_another_stack_is_left_alone(watched: Watched, new_cluster:
 
 
 def test_each_cluster_has_its_dry_runs_in_turn_and_after_all_the_others() -> None:
-    many = frozenset(f"c{number}" for number in range(3 * IN_TURN))
-    turns = [_in_turn(many, minute * 60_000) for minute in range(len(many))]
+    many = frozenset(f"c{number}" for number in range(3 * DRY_RUN_CLUSTERS_PER_MINUTE))
+    turns = [_rotate_clusters(many, minute * 60_000) for minute in range(len(many))]
     assert all(sorted(turn) == sorted(many) for turn in turns)
-    assert {cluster for turn in turns[:4] for cluster in turn[-IN_TURN:]} == many
-    assert {turn[-IN_TURN] for turn in turns} == many, "who is last gets none if there are too many"
-    assert _in_turn(frozenset(), 0) == []
+    assert {
+        cluster for turn in turns[:4] for cluster in turn[-DRY_RUN_CLUSTERS_PER_MINUTE:]
+    } == many
+    assert {turn[-DRY_RUN_CLUSTERS_PER_MINUTE] for turn in turns} == many, (
+        "who is last gets none if there are too many"
+    )
+    assert _rotate_clusters(frozenset(), 0) == []
 
 
 @pytest.mark.parametrize(
     ("lasts_ms", "throttled", "holds_back"),
-    [(1_000, False, True), (STUCK_MS, False, False), (STUCK_MS, True, True)],
+    [(1_000, False, True), (STUCK_MOVE_AGE_MS, False, False), (STUCK_MOVE_AGE_MS, True, True)],
     ids=["now", "stuck", "throttled"],
 )
 def test_a_move_has_ec2s_tokens_for_itself_unless_it_is_stuck(
     lasts_ms: int, *, throttled: bool, holds_back: bool
 ) -> None:
     moving = address(phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, throttled=throttled)
-    assert _is_moving(snapshot(at=moving), POLICY, NOW) is holds_back
+    assert _has_active_move(snapshot(at=moving), POLICY, NOW) is holds_back
 
 
 class Ec2:
@@ -100,7 +104,7 @@ def test_no_dry_run_begins_late_in_a_run_since_one_may_take_seconds(
     ec2, instances = Ec2(), watched.watch.ec2.describe_tagged_nodes
 
     def slowly() -> Any:
-        watched.local.now_ms += DRY_MS
+        watched.local.now_ms += DRY_RUN_TIME_LIMIT_MS
         watched.calm()
         return instances()
 

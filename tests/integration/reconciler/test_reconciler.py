@@ -226,7 +226,7 @@ class TestWhileAwsFails:
         watched.look(240)
         assert watched.heard.said == []
         (line,) = watched.cluster.history("update")
-        assert line["message"]["S"] == "problem: The control plane was away for up to 4 min."
+        assert line["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
         watched.look()
         assert watched.heard.kinds == ["Problem Opened"]
 

@@ -43,7 +43,7 @@ class TestANode:
         untag(ec2, instance)
         watched.look(1)
         assert set(watched.cluster.snapshot.nodes) == {watched.cluster.instance("n1")}
-        assert f"n2 ({instance}) lost its tag: it has no say" in str(watched.local.told)
+        assert f"n2 ({instance}) lost its tag and was removed from" in str(watched.local.told)
         with pytest.raises(ReportRejected, match="is not tagged"):
             watched.local.hear(watched.cluster.claims("n2"))
 
@@ -233,7 +233,7 @@ class TestAnAddress:
         monkeypatch.setattr(watched.watch.ec2, "scan_tags", lambda: everything)
         watched.look(1)
         assert watched.cluster.snapshot.addresses == {}
-        assert "is tagged for another cluster and leaves this one" in str(watched.local.told)
+        assert "was removed: it is tagged for another cluster" in str(watched.local.told)
         since = aws.journal.now()
         watched.local.hear(watched.cluster.runs("n1", public_ips=()), after_seconds=30)
         watched.local.hear(watched.cluster.claims("n2"))

@@ -1,7 +1,21 @@
-"""How nodes and addresses come into the state, change there and leave it: as EC2's tags say now.
+"""Keep the nodes and floating IPs of a stored cluster in sync with their EC2 tags.
 
-A report's own word about its cluster counts for nothing here. A node's first report and each start
-of its agent register it; the watch compares every node and address each minute.
+EC2 tags decide which cluster an instance or a floating IP belongs to. The cluster name in a node's
+report is never trusted on its own. The arbiter registers a node on its first report and after each
+restart of its agent, and the reconciler compares all nodes and IPs with their tags once a minute.
+
+Terms used in this module:
+
+- An *address* is a floating IP. It is either an Elastic IP, which maps to the node's private IP at
+  a configured index, or an *overlay IP*, which is a route in VPC route tables and has no index.
+- A *resource* is the Pacemaker resource that stands for an address.
+- A *grant* assigns an address to a node, which becomes the address's *holder*. `Address.rule` is
+  empty until the first grant, and the address's *term* is a counter that each grant increases.
+- A node *claims* an address by reporting that Pacemaker wants the resource to run on that node.
+- A *member* is an instance that has been seen in the cluster's Corosync membership.
+- An *incarnation* is a number that increases each time a node's agent starts.
+- The *outbox* holds history entries that were committed together with a state change, until they
+  have been copied to the history.
 """
 
 from __future__ import annotations
@@ -14,8 +28,8 @@ from eip_contract.report import NodeReport, ReportRejected
 
 from eip_arbiter.arbitration.history import build_entry, describe_address
 from eip_arbiter.arbitration.ratelimit import NotTaggedError
-from eip_arbiter.decision import liveness
-from eip_arbiter.decision import membership as members
+from eip_arbiter.decision.liveness import is_fresh
+from eip_arbiter.decision.membership import is_kept_without_tag, remove_terminated
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
@@ -29,10 +43,24 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.ports import Committed, Ec2Error, Inventory, Store, Telemetry
 
+_MISMATCH_REMEDY = "restore the tag, or run 'leave' and then 'join' to apply it"
+"""The remediation for a tag that was edited after the first grant had fixed its value."""
+
 
 @dataclass(frozen=True)
 class Discovery:
-    """Makes the state agree with EC2's tags. A lost race is left to the next look."""
+    """Updates the stored state of clusters to match their EC2 tags.
+
+    A write that conflicts with a concurrent write is not retried, because the reconciler repeats
+    the comparison within a minute. A method that returns a state returns the newest state that it
+    knows, which is the state that it was given if nothing was written.
+
+    Attributes:
+        store: Reads and writes the cluster state and the history.
+        inventory: Looks up instances and addresses in EC2.
+        telemetry: Writes the log.
+        clock: Returns the current time in milliseconds since the epoch.
+    """
 
     store: Store
     inventory: Inventory
@@ -40,43 +68,40 @@ class Discovery:
     clock: Callable[[], int]
 
     def register(self, report: NodeReport) -> None:
-        """Takes the reporting node into the state, and has its cluster's addresses agree with EC2.
+        """Add or refresh the node that sent a report, and sync its cluster's addresses with EC2.
 
-        A node that EC2 says belongs elsewhere leaves the cluster of its report.
+        If the instance is no longer tagged for the cluster that the report names, the report is
+        rejected, and the node may also be removed from that cluster.
 
         Raises:
-            ReportRejected: reason `not_tagged`, or of a cluster that has no address yet
-                `unknown_cluster` or `ambiguous_address`; nothing was registered.
-            MoveFailedError: EC2 did not answer; nothing was changed.
+            ReportRejected: The node was not registered. The reason is `not_tagged` if the instance
+                lacks the cluster's tag, `unknown_cluster` if the cluster has no usable address, or
+                `ambiguous_address` if the addresses of a new cluster have conflicting tags.
+            Ec2Error: An EC2 lookup failed. Nothing was changed.
         """
         cluster_id, instance_id = report.cluster_id, report.instance_id
-        found = self.inventory.describe_node(instance_id)
-        if found is None or found[0] != cluster_id:
-            if found is not None:
-                self._leave(cluster_id, instance_id, found[0])
-            raise NotTaggedError(
-                f"{instance_id} is not tagged eip-arbiter:cluster={cluster_id}",
-                found[0] if found else None,
-            )
+        cluster_tag = f"eip-arbiter:cluster={cluster_id}"
+        tagged_for, node = self.inventory.describe_node(instance_id) or (None, None)
+        if node is None or tagged_for != cluster_id:
+            if tagged_for is not None:
+                self._remove_retagged_node(cluster_id, instance_id, tagged_for)
+            raise NotTaggedError(f"{instance_id} is not tagged {cluster_tag}", tagged_for)
         tagged = self.inventory.describe_addresses(cluster_id)
         if not tagged:
-            raise ReportRejected(
-                "unknown_cluster", f"no address is tagged eip-arbiter:cluster={cluster_id}"
-            )
+            raise ReportRejected("unknown_cluster", f"no address is tagged {cluster_tag}")
         before = self.store.read(cluster_id) or ClusterState(cluster_id, 0)
         if not before.addresses:
             plan_sync(before, tagged)  # Reject ambiguous tags before anything is written.
-        of_cluster = (*tagged, *before.addresses.values())
-        node = replace(
-            _for_cluster(found[1], of_cluster), registered_incarnation=report.incarnation
-        )
+        node = _adapt_node_to_cluster(node, (*tagged, *before.addresses.values()))
+        node = replace(node, registered_incarnation=report.incarnation)
         tagged = self.mark_addresses_in_use(before, tagged, node)
-        good = tuple(address for address in tagged if not address.tag_errors)
-        if not good and not before.addresses:
-            why = "; ".join(f"{address.ip}: {address.tag_errors}" for address in tagged)
-            raise ReportRejected("unknown_cluster", f"no address can be taken as tagged: {why}")
-        former = self.store.register(cluster_id, node, () if before.addresses else good)
-        warnings = _losses(report.node_name, node, tagged) + _wrong_tags(node, *tagged)
+        valid = tuple(address for address in tagged if not address.tag_errors)
+        if not valid and not before.addresses:
+            errors = "; ".join(f"{address.ip}: {address.tag_errors}" for address in tagged)
+            raise ReportRejected("unknown_cluster", f"no address has valid tags: {errors}")
+        old_cluster_id = self.store.register(cluster_id, node, () if before.addresses else valid)
+        displaced_ips = _describe_displaced_ips(report.node_name, node, tagged)
+        warnings = displaced_ips + _describe_tag_errors(node, *tagged)
         self.telemetry.info(
             "Node registered",
             rule="registered",
@@ -86,296 +111,349 @@ class Discovery:
             addresses=[address.ip for address in tagged],
             details=warnings.removeprefix("; ") or None,
         )
-        if former and former != cluster_id and (left := self.store.read(former)):
-            # A tag may be a typo. Only this ends a membership: its agent reports elsewhere too.
-            left = self._take_out(left, {instance_id: cluster_id})
-            self.save_membership(left, members.remove_terminated(left, (instance_id,)))
-        snapshot = self.store.read(cluster_id)
-        if snapshot is not None:
-            snapshot = self._agree_as_far_as_possible(snapshot, tagged)
-            # Those whom a new node replaces may have gone without an event.
-            is_new = instance_id not in snapshot.verified_nodes
-            heard = [i for i, n in snapshot.nodes.items() if liveness.is_fresh(n, self.clock())]
-            alive = heard if is_new else snapshot.membership.members
-            self._forget_terminated(self._agree_members(snapshot, alive))
+        has_changed_cluster = old_cluster_id != cluster_id
+        if has_changed_cluster and (
+            old_state := old_cluster_id and self.store.read(old_cluster_id)
+        ):
+            # A changed tag alone does not end a membership, because the tag may be a typo. Here the
+            # node's agent also reports to the new cluster, which confirms the change.
+            old_state = self._remove_nodes(old_state, {instance_id: cluster_id})
+            self.save_membership(old_state, remove_terminated(old_state, (instance_id,)))
+        state = self.store.read(cluster_id)
+        if state is not None:
+            state = self._try_sync_addresses(state, tagged)
+            # A new node may replace members that were terminated without an EC2 event, so EC2 is
+            # then asked about each member that has stopped reporting.
+            is_new = instance_id not in state.verified_nodes
+            reporting = [id_ for id_, peer in state.nodes.items() if is_fresh(peer, self.clock())]
+            alive_ids = reporting if is_new else state.membership.members
+            self._remove_terminated_nodes(self._sync_members(state, alive_ids))
 
-    def save_membership(self, snapshot: ClusterState, membership: Membership) -> ClusterState:
-        """Writes who belongs to the cluster, where that has changed."""
-        if membership == snapshot.membership:
-            return snapshot
-        outcome = self.store.write(snapshot, replace(snapshot, membership=membership))
+    def save_membership(self, state: ClusterState, membership: Membership) -> ClusterState:
+        """Store the cluster's membership if it has changed, and return the newest state."""
+        if membership == state.membership:
+            return state
+        outcome = self.store.write(state, replace(state, membership=membership))
         if not isinstance(outcome, Committed):
-            return snapshot
-        sentence = f"the members are {', '.join(membership.members) or 'all terminated'}"
+            return state
+        details = f"the members are {', '.join(membership.members) or 'all terminated'}"
         self.telemetry.info(
-            "Membership changed", rule="members", cluster=snapshot.cluster_id, details=sentence
+            "Membership changed", rule="members", cluster=state.cluster_id, details=details
         )
         return outcome.state
 
-    def _agree_members(self, snapshot: ClusterState, alive: Collection[str]) -> ClusterState:
-        """Asks EC2 about the other members: one stays until it is terminated, tagged or not."""
-        doubted, gone = (
-            [i for i in members.remove_terminated(snapshot).members if i not in alive],
-            [],
-        )
-        with contextlib.suppress(Ec2Error):  # the watch asks again
-            gone = [i for i in doubted if self.inventory.describe_node(i) is None]
-        return self.save_membership(snapshot, members.remove_terminated(snapshot, gone))
+    def _sync_members(self, state: ClusterState, alive_ids: Collection[str]) -> ClusterState:
+        """Remove terminated instances from the membership, and return the newest state.
+
+        Each member that is not in `alive_ids` is looked up in EC2. An instance remains a member
+        until it is terminated, even if it has lost its tag.
+        """
+        unconfirmed = [id_ for id_ in remove_terminated(state).members if id_ not in alive_ids]
+        terminated = []
+        with contextlib.suppress(Ec2Error):  # The reconciler repeats the lookup within a minute.
+            terminated = [id_ for id_ in unconfirmed if self.inventory.describe_node(id_) is None]
+        return self.save_membership(state, remove_terminated(state, terminated))
 
     def mark_addresses_in_use(
-        self, snapshot: ClusterState, tagged: tuple[Address, ...], *joining: Node
+        self, state: ClusterState, tagged: tuple[Address, ...], *new_nodes: Node
     ) -> tuple[Address, ...]:
-        """Marks what was never granted and is in use: tags alone must not take it from there."""
-        nodes, found = (*snapshot.nodes.values(), *joining), []
-        granted = {a.ip for a in snapshot.addresses.values() if a.rule}
-        for tag in tagged:
-            is_new = tag.interface_id and tag.ip not in granted
-            places = tag.targets_excluding(nodes) if is_new else set()
-            foreign = bool(
-                places
-                and places - self.inventory.find_sibling_interfaces(snapshot.cluster_id, nodes)
-            )
-            found.append(
-                replace(tag, discovered_at_ms=self.clock() if is_new else 0, is_foreign=foreign)
-            )
-        return tuple(found)
+        """Return the tagged addresses, with a mark on those that are in use but were never granted.
 
-    def _agree_as_far_as_possible(
-        self, snapshot: ClusterState, tagged: tuple[Address, ...]
-    ) -> ClusterState:
-        """A wrong tag on one address must not keep a node out that another one may need."""
-        try:
-            return self.sync_addresses(snapshot, tagged)[0]
-        except ReportRejected as refused:
-            self.telemetry.error(
-                "Address tags were not applied", cluster=snapshot.cluster_id, error=str(refused)
-            )
-            return snapshot
-
-    def sync_addresses(
-        self, snapshot: ClusterState, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
-    ) -> tuple[ClusterState, tuple[str, ...]]:
-        """Makes the cluster's addresses agree with EC2's tags, in one write.
+        Tagging an address must not be enough to take it away from its current user. Each such
+        address gets the current time in `discovered_at_ms`. It also gets `is_foreign` if it points
+        to anything other than a node or a tagged instance with the instance profile of a node.
 
         Args:
-            snapshot: the cluster as it is in the state.
-            tagged: all addresses that EC2 has tagged for the cluster.
-            elsewhere: the allocations that EC2 has tagged for other clusters.
+            state: The stored cluster.
+            tagged: All addresses that are tagged for the cluster.
+            new_nodes: Nodes that are being registered and may not be in `state` yet.
+        """
+        nodes = (*state.nodes.values(), *new_nodes)
+        granted_ips = {address.ip for address in state.addresses.values() if address.rule}
+        marked = []
+        for address in tagged:
+            is_new = address.interface_id and address.ip not in granted_ips
+            targets = address.targets_excluding(nodes) if is_new else set()
+            is_foreign = bool(
+                targets
+                and targets - self.inventory.find_sibling_interfaces(state.cluster_id, nodes)
+            )
+            discovered_at_ms = self.clock() if is_new else 0
+            marked.append(
+                replace(address, discovered_at_ms=discovered_at_ms, is_foreign=is_foreign)
+            )
+        return tuple(marked)
+
+    def _try_sync_addresses(self, state: ClusterState, tagged: tuple[Address, ...]) -> ClusterState:
+        """Call `sync_addresses`, but log an error instead of raising it if the tags are ambiguous.
+
+        A wrong tag on one address must not block a node's registration, because another address may
+        need to fail over to that node.
+        """
+        try:
+            return self.sync_addresses(state, tagged)[0]
+        except ReportRejected as error:
+            self.telemetry.error(
+                "Address tags were not applied", cluster=state.cluster_id, error=str(error)
+            )
+            return state
+
+    def sync_addresses(
+        self, state: ClusterState, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
+    ) -> tuple[ClusterState, tuple[str, ...]]:
+        """Update the cluster's addresses to match their EC2 tags, in a single write.
+
+        Args:
+            state: The stored cluster.
+            tagged: All addresses that are tagged for the cluster.
+            elsewhere: The allocation IDs that are tagged for other clusters.
 
         Returns:
-            The newest snapshot, and what of the tags has to wait, in words.
+            The newest state, and one message for each tag that was not applied.
 
         Raises:
-            ReportRejected: reason `ambiguous_address`; nothing was changed.
+            ReportRejected: With reason `ambiguous_address` if two addresses have conflicting tags.
+                Nothing was changed.
         """
-        plan = plan_sync(snapshot, tagged, elsewhere)
-        if plan.addresses == snapshot.addresses:
-            return snapshot, plan.tag_errors
-        outcome = self.store.write(snapshot, replace(snapshot, addresses=plan.addresses))
+        plan = plan_sync(state, tagged, elsewhere)
+        if plan.addresses == state.addresses:
+            return state, plan.tag_errors
+        outcome = self.store.write(state, replace(state, addresses=plan.addresses))
         if not isinstance(outcome, Committed):
-            return snapshot, plan.tag_errors
-        for change, address, sentence in plan.changes:
+            return state, plan.tag_errors
+        for change, address, message in plan.changes:
             facts = HistoryFacts(tag_change=change)
             self.telemetry.info(
                 "Address tag change applied",
                 rule=change.value,
-                cluster=snapshot.cluster_id,
+                cluster=state.cluster_id,
                 resource=address.resource,
                 address=address.ip,
-                details=sentence,
+                details=message,
             )
-            self.store.append_history(self._line(snapshot, address, sentence, facts))
+            self.store.append_history(self._build_tag_entry(state, address, message, facts))
         return outcome.state, plan.tag_errors
 
     def sync_nodes(
-        self, snapshot: ClusterState, instances: Mapping[str, tuple[str, Node]]
+        self, state: ClusterState, instances: Mapping[str, tuple[str, Node]]
     ) -> ClusterState:
-        """Takes up what EC2 says of the nodes now, and takes out who belongs elsewhere.
+        """Refresh the nodes' EC2 data, and remove the nodes that no longer belong to the cluster.
 
-        EC2's list by tag may lag behind, so one who is not in it is asked about by its id. One that
-        EC2 does not know, or that is terminated, stays: its silence and EC2's events tell of it.
-        Where such an event came nobody is asked: a lost zone leaves many, and time for few calls.
+        EC2's search by tag can lag behind, so a node that is missing from `instances` is looked up
+        by its ID. The lookup is skipped if an EC2 event has reported the node as terminated,
+        because the loss of an Availability Zone leaves many such nodes and there is time for only a
+        few calls. A node that is terminated or unknown to EC2 is not removed here, because its
+        missing reports and the EC2 events already show that it is down.
 
         Args:
-            snapshot: the cluster as it is in the state.
-            instances: by instance id, the cluster and the facts of all that EC2 has tagged.
+            state: The stored cluster.
+            instances: The cluster ID and the EC2 data of every tagged instance, by instance ID.
+
+        Returns:
+            The newest state.
 
         Raises:
-            MoveFailedError: EC2 did not answer; whoever was not compared yet stays as it was.
+            Ec2Error: An EC2 lookup failed. The nodes that were not yet compared are unchanged.
         """
-        gone, changed = {}, False
-        addresses = tuple(snapshot.addresses.values())
-        for node in snapshot.nodes.values():
-            found = instances.get(node.instance_id)
-            if found is None and not (node.ec2_event and node.ec2_event.state == "terminated"):
-                found = self.inventory.describe_node(node.instance_id)
-            if found is None:
+        cluster_id = state.cluster_id
+        retagged, has_changed = {}, False
+        addresses = tuple(state.addresses.values())
+        for node in state.nodes.values():
+            description = instances.get(node.instance_id)
+            is_terminated = node.ec2_event and node.ec2_event.state == "terminated"
+            if description is None and not is_terminated:
+                description = self.inventory.describe_node(node.instance_id)
+            if description is None:
                 continue
-            now = replace(
-                _for_cluster(found[1], addresses),
-                registered_incarnation=node.registered_incarnation,
-            )
-            if found[0] != snapshot.cluster_id:
-                if not members.is_kept_without_tag(snapshot, node, found[0], self.clock()):
-                    gone[node.instance_id] = found[0]
+            tagged_for, current = description
+            current = _adapt_node_to_cluster(current, addresses)
+            current = replace(current, registered_incarnation=node.registered_incarnation)
+            if tagged_for != cluster_id:
+                if not is_kept_without_tag(state, node, tagged_for, self.clock()):
+                    retagged[node.instance_id] = tagged_for
                     continue
-                now = replace(now, tag_errors=f"it lacks eip-arbiter:cluster={snapshot.cluster_id}")
-            if now != replace(node, report=None, challenge_since_ms=None, ec2_event=None):
-                self.store.register(snapshot.cluster_id, now, ())
-                changed = True
+                tag_error = f"the tag eip-arbiter:cluster={cluster_id} is missing"
+                current = replace(current, tag_errors=tag_error)
+            # Ignore the stored fields that do not come from EC2's description of the instance.
+            if current != replace(node, report=None, challenge_since_ms=None, ec2_event=None):
+                self.store.register(cluster_id, current, ())
+                has_changed = True
+                displaced_ips = _describe_displaced_ips(node.name, current, addresses)
                 self.telemetry.info(
                     "Node changed in EC2",
                     rule="changed",
-                    cluster=snapshot.cluster_id,
+                    cluster=cluster_id,
                     node=node.name,
                     instance=node.instance_id,
-                    details=_facts(now) + _losses(node.name, now, addresses) + _wrong_tags(now),
+                    details=_summarize_node(current)
+                    + displaced_ips
+                    + _describe_tag_errors(current),
                 )
-        if changed:
-            snapshot = self.store.read(snapshot.cluster_id) or snapshot
-        snapshot = self._agree_members(snapshot, instances)
-        return self._take_out(snapshot, gone) if gone else snapshot
+        if has_changed:
+            state = self.store.read(cluster_id) or state
+        state = self._sync_members(state, instances)
+        return self._remove_nodes(state, retagged) if retagged else state
 
-    def _leave(self, cluster_id: str, instance_id: str, belongs_to: str) -> None:
-        """Takes a node out of a cluster, if it is still registered there."""
-        snapshot = self.store.read(cluster_id)
-        node = snapshot.nodes.get(instance_id) if snapshot else None
-        if (
-            snapshot
-            and node
-            and not members.is_kept_without_tag(snapshot, node, belongs_to, self.clock())
-        ):
-            self._take_out(snapshot, {instance_id: belongs_to})
+    def _remove_retagged_node(self, cluster_id: str, instance_id: str, tagged_for: str) -> None:
+        """Remove a node that no longer has the cluster's tag, unless the cluster still needs it.
 
-    def _take_out(self, snapshot: ClusterState, gone: Mapping[str, str]) -> ClusterState:
-        """Forgets nodes that EC2 says belong to another cluster, or to none ("").
-
-        What one of them holds is with nobody then. No EC2 call is made: the address stays on the
-        instance until a node of the cluster claims it. One to which an address is being moved stays
-        until that has ended: a call that is under way would land on whoever gets it meanwhile.
+        `tagged_for` is the cluster that the instance's tag names now, or "" if it has no tag.
         """
-        at_ms = self.clock()
-        goes_to = {
-            a.holder
-            for a in snapshot.addresses.values()
-            if a.phase is Phase.MOVING and at_ms < a.deadline_ms
+        state = self.store.read(cluster_id)
+        node = state.nodes.get(instance_id) if state else None
+        if state and node and not is_kept_without_tag(state, node, tagged_for, self.clock()):
+            self._remove_nodes(state, {instance_id: tagged_for})
+
+    def _remove_nodes(self, state: ClusterState, retagged: Mapping[str, str]) -> ClusterState:
+        """Remove nodes that no longer have the cluster's tag, and return the newest state.
+
+        An address that a removed node holds is left without a holder. No EC2 call is made, so the
+        address stays on the instance until a node of the cluster claims it.
+
+        The target of a move in progress is kept until the move ends or times out. Otherwise the
+        pending EC2 call could take the address from a node that was granted it in the meantime.
+
+        Args:
+            state: The stored cluster.
+            retagged: The cluster that each node is tagged for now ("" for none), by instance ID.
+        """
+        now_ms = self.clock()
+        move_targets = {
+            address.holder
+            for address in state.addresses.values()
+            if address.phase is Phase.MOVING and now_ms < address.deadline_ms
         }
-        gone = {i: to for i, to in gone.items() if i in snapshot.nodes.keys() - goes_to}
-        if not gone:
-            return snapshot
-        told = {i: _belongs_elsewhere(snapshot, i, belongs_to) for i, belongs_to in gone.items()}
-        lines = [
-            self._line(
-                snapshot,
-                a,
-                f"{told[a.holder]}, and {a.ip} ({a.resource}) is with nobody",
-                HistoryFacts(node=snapshot.nodes[a.holder].name, tag_change=TagChange.NODE_REMOVED),
+        messages = {
+            instance_id: _describe_removal(state, instance_id, tagged_for)
+            for instance_id, tagged_for in retagged.items()
+            if instance_id in state.nodes.keys() - move_targets
+        }
+        if not messages:
+            return state
+        entries = [
+            self._build_tag_entry(
+                state,
+                held,
+                f"{messages[held.holder]}, so {held.ip} ({held.resource}) has no active node",
+                HistoryFacts(node=state.nodes[held.holder].name, tag_change=TagChange.NODE_REMOVED),
             )
-            for a in snapshot.addresses.values()
-            if a.holder in told
+            for held in state.addresses.values()
+            if held.holder in messages
         ]
-        # The first one is part of the change, so that a crash leaves none of it untold.
-        after, read_set = snapshot.without_nodes(gone), get_report_versions(snapshot, gone)
-        outcome = self.store.write(snapshot, after, read_set, lines[0] if lines else None)
+        removed_ids = messages.keys()
+        read_set = get_report_versions(state, removed_ids)
+        # The first entry is committed to the outbox together with the removal, so that the history
+        # records the removal even if this invocation crashes right after the write.
+        first_entry = entries[0] if entries else None
+        outcome = self.store.write(state, state.without_nodes(removed_ids), read_set, first_entry)
         if not isinstance(outcome, Committed):
-            return snapshot
-        for instance_id, sentence in told.items():
+            return state
+        for instance_id, message in messages.items():
             self.telemetry.info(
                 "Node removed",
                 rule="removed",
-                cluster=snapshot.cluster_id,
+                cluster=state.cluster_id,
                 instance=instance_id,
-                details=sentence,
+                details=message,
             )
-        for entry in lines:
+        for entry in entries:
             self.store.append_history(entry)
-        if lines:
-            self.store.remove_from_outbox(snapshot.cluster_id, [lines[0].version])
+        if entries:
+            self.store.remove_from_outbox(state.cluster_id, [entries[0].version])
         return outcome.state
 
-    def _line(
-        self, snapshot: ClusterState, address: Address, text: str, facts: HistoryFacts
+    def _build_tag_entry(
+        self, state: ClusterState, address: Address, message: str, facts: HistoryFacts
     ) -> HistoryEntry:
-        """A line of history about an address that tags changed, not a decision."""
-        return build_entry(snapshot, address, self.clock(), "tags", text, facts=facts)
+        """Return a history entry for a change to an address that was caused by a tag."""
+        return build_entry(state, address, self.clock(), "tags", message, facts=facts)
 
-    def _forget_terminated(self, snapshot: ClusterState) -> None:
-        """A cluster whose instances are replaced again and again must not grow for ever."""
-        gone = list_removable_nodes(snapshot)
-        if not gone:
+    def _remove_terminated_nodes(self, state: ClusterState) -> None:
+        """Remove the terminated nodes that no address needs.
+
+        Otherwise the state of a cluster whose instances are often replaced would grow indefinitely.
+        """
+        removable = list_removable_nodes(state)
+        if not removable:
             return
-        after, read_set = snapshot.without_nodes(gone), get_report_versions(snapshot, gone)
-        if isinstance(self.store.write(snapshot, after, read_set), Committed):
+        read_set = get_report_versions(state, removable)
+        if isinstance(self.store.write(state, state.without_nodes(removable), read_set), Committed):
             self.telemetry.info(
                 "Terminated nodes removed",
                 rule="removed",
-                cluster=snapshot.cluster_id,
-                details=", ".join(gone),
+                cluster=state.cluster_id,
+                details=", ".join(removable),
             )
 
 
-def _belongs_elsewhere(snapshot: ClusterState, instance_id: str, belongs_to: str) -> str:
-    tag = f"is tagged eip-arbiter:cluster={belongs_to}" if belongs_to else "lost its tag"
-    name = snapshot.nodes[instance_id].name
-    return f"{name} ({instance_id}) {tag}: it has no say in {snapshot.cluster_id} now"
+def _describe_removal(state: ClusterState, instance_id: str, tagged_for: str) -> str:
+    """Return the message for a node that is removed because its cluster tag has changed."""
+    cause = f"is tagged eip-arbiter:cluster={tagged_for}" if tagged_for else "lost its tag"
+    name = state.nodes[instance_id].name
+    return f"{name} ({instance_id}) {cause} and was removed from {state.cluster_id}"
 
 
-def _for_cluster(node: Node, addresses: Collection[Address]) -> Node:
-    """What counts of a node for the cluster's addresses.
+def _adapt_node_to_cluster(node: Node, addresses: Collection[Address]) -> Node:
+    """Return the node's EC2 data, reduced to the parts that matter for the cluster's addresses.
 
-    They are not among its own, wherever EC2 last saw them. Whether it takes packets for any address
-    matters only to one that belongs to no private address.
+    The cluster's floating IPs do not count as the node's own Elastic IPs, even if EC2 shows them on
+    the node. The source/destination check matters only for overlay IPs, so that setting is recorded
+    only if the cluster has an overlay IP.
     """
-    of_cluster = {address.ip for address in addresses}
-    own = {place: ip for place, ip in node.own_elastic_ips.items() if ip not in of_cluster}
-    is_asked = any(address.private_ip_index is None for address in addresses)
-    return replace(
-        node, own_elastic_ips=own, source_dest_check_off=node.source_dest_check_off and is_asked
-    )
+    floating_ips = {address.ip for address in addresses}
+    own_ips = {
+        private: ip for private, ip in node.own_elastic_ips.items() if ip not in floating_ips
+    }
+    has_overlay_ip = any(address.private_ip_index is None for address in addresses)
+    is_check_off = node.source_dest_check_off and has_overlay_ip
+    return replace(node, own_elastic_ips=own_ips, source_dest_check_off=is_check_off)
 
 
-def _losses(name: str, node: Node, addresses: Collection[Address]) -> str:
-    """What a move to this node would cost somebody, in words; "" for nothing."""
-    lost = sorted(
-        {own for a in addresses if (own := node.displaced_elastic_ip(a.private_ip_index))}
-    )
-    return f"; {name} would lose its own Elastic IP {', '.join(lost)}" if lost else ""
+def _describe_displaced_ips(name: str, node: Node, addresses: Collection[Address]) -> str:
+    """Return a warning if moving the addresses to the node would displace its own Elastic IPs.
+
+    The warning starts with "; " so that it can be appended to a message. It is "" if no Elastic IP
+    would be displaced.
+    """
+    displaced = (node.displaced_elastic_ip(address.private_ip_index) for address in addresses)
+    lost_ips = sorted({ip for ip in displaced if ip})
+    return f"; {name} would lose its own Elastic IP {', '.join(lost_ips)}" if lost_ips else ""
 
 
-def _wrong_tags(node: Node, *addresses: Address) -> str:
-    """Which tags cannot be taken as they are; "" for none."""
-    wrong = [
-        node.tag_errors,
-        *(f"{a.ip}: {a.tag_errors}" for a in addresses if a.tag_errors),
-    ]
-    return "".join(f"; {text}" for text in wrong if text)
+def _describe_tag_errors(node: Node, *addresses: Address) -> str:
+    """Return the tag errors of the node and the addresses, each preceded by "; ", or else ""."""
+    errors = [f"{address.ip}: {address.tag_errors}" for address in addresses if address.tag_errors]
+    return "".join(f"; {error}" for error in (node.tag_errors, *errors) if error)
 
 
-def _facts(node: Node) -> str:
+def _summarize_node(node: Node) -> str:
+    """Return the node's network interface, private IPs and failover settings for the log."""
     nofailover = ", nofailover" if node.nofailover else ""
-    ips = ", ".join(node.private_ips) or "no private address"
-    return f"{node.interface_id} with {ips}, priority {node.priority}{nofailover}"
+    private_ips = ", ".join(node.private_ips) or "no private address"
+    return f"{node.interface_id} with {private_ips}, priority {node.priority}{nofailover}"
 
 
-def list_removable_nodes(snapshot: ClusterState) -> tuple[str, ...]:
-    """Terminated instances that no address is or will be on."""
-    wanted = {address.holder for address in snapshot.addresses.values()}
-    wanted |= {a.request.target for a in snapshot.addresses.values() if a.request}
+def list_removable_nodes(state: ClusterState) -> tuple[str, ...]:
+    """Return the IDs of terminated nodes, except holders and targets of failover requests."""
+    addresses = state.addresses.values()
+    needed = {address.holder for address in addresses}
+    needed |= {address.request.target for address in addresses if address.request}
     return tuple(
         node.instance_id
-        for node in snapshot.nodes.values()
+        for node in state.nodes.values()
         if node.ec2_event
         and node.ec2_event.state == "terminated"
-        and node.instance_id not in wanted
+        and node.instance_id not in needed
     )
 
 
 # Pure functions that compare a cluster's stored floating IPs with their EC2 tags.
 #
+# In this section, `tag` is a floating IP as its EC2 tags define it, and `stored` is the same IP as
+# the cluster state has it.
+#
 # The first grant fixes an IP's allocation, resource name and private IP index. A later edit of
 # those tags is reported and not applied, so a typo cannot move the IP or disable its failover.
-
-_MISMATCH_REMEDY = "restore the tag, or run 'leave' and then 'join' to apply it"
 
 
 @dataclass(slots=True)
@@ -416,27 +494,25 @@ def plan_sync(
             name or private IP index.
     """
     valid = tuple(tag for tag in tagged if not tag.tag_errors)
-    _refuse_doubles(state.cluster_id, valid)
-    errors = (
-        f"{t.ip} is not taken up as it is tagged: {t.tag_errors}" for t in tagged if t.tag_errors
-    )
+    _reject_duplicate_tags(state.cluster_id, valid)
+    errors = (f"{tag.ip} has an invalid tag: {tag.tag_errors}" for tag in tagged if tag.tag_errors)
     plan = SyncPlan(dict(state.addresses), tag_errors=tuple(errors))
     tagged_ids = {tag.allocation_id for tag in tagged}
-    new = []
+    additions = []
     for tag in valid:
         stored = _find_stored(state, tag, tagged_ids)
         if stored is None:
-            new.append(tag)
+            additions.append(tag)
         elif stored.rule or not _list_mismatches(stored, tag):
             _update_address(plan, stored, tag)
         else:
             # The IP was never granted, so no node depends on it and its tags can still be fixed.
             del plan.addresses[stored.resource]
-            new.append(tag)
-    for address in [a for a in plan.addresses.values() if a.allocation_id in elsewhere]:
-        plan.record(TagChange.REMOVED, address, "is tagged for another cluster and leaves this one")
+            additions.append(tag)
+    for address in [ip for ip in plan.addresses.values() if ip.allocation_id in elsewhere]:
+        plan.record(TagChange.REMOVED, address, "was removed: it is tagged for another cluster")
         del plan.addresses[address.resource]
-    for tag in new:
+    for tag in additions:
         _add_address(plan, state, tag, tagged_ids)
     return plan
 
@@ -469,7 +545,12 @@ def _list_mismatches(stored: Address, tag: Address) -> tuple[str, ...]:
 
 
 def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
-    """Apply the route tables, the start policy and, before the first grant, the location."""
+    """Update a stored floating IP in the plan from `tag`, which is the same IP as EC2 shows it.
+
+    Changes to the route tables and to the start policy (whether the service must wait for the IP)
+    are always applied. The IP's location in EC2 is tracked only until the first grant, or when the
+    route tables change.
+    """
     located = replace(
         stored,
         allocation_id=tag.allocation_id,
@@ -480,7 +561,8 @@ def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
     )
     has_moved = (stored.interface_id, stored.is_foreign) != (tag.interface_id, tag.is_foreign)
     if stored.allocation_id != tag.allocation_id:
-        # This applies despite a mismatch. Otherwise a move would skip a table or be refused.
+        # An overlay IP's route tables have changed. Apply that even if other tags mismatch, because
+        # otherwise a move would skip a new table or be denied for a table that lost its tag.
         tables = tag.allocation_id.partition(":")[0]
         plan.record(TagChange.ROUTE_TABLES_CHANGED, located, f"now uses the route tables {tables}")
     elif has_moved and not stored.rule:
@@ -504,7 +586,8 @@ def _add_address(
         plan.tag_errors += (f"resource {mismatch}: {_MISMATCH_REMEDY}",)
         return
     # An untagged IP keeps its private IP while a node still reports its resource.
-    reported = {r for n in state.verified_nodes.values() if n.report for r in n.report.resources}
+    nodes = state.verified_nodes.values()
+    reported = {resource for node in nodes if node.report for resource in node.report.resources}
     index = tag.private_ip_index
     for other in plan.addresses.values():
         is_in_use = other.allocation_id in tagged_ids or other.resource in reported
@@ -522,24 +605,24 @@ def _add_address(
     plan.record(TagChange.ADDED, replace(tag, term=term), "is tagged for this cluster")
 
 
-def _refuse_doubles(cluster_id: str, tagged: tuple[Address, ...]) -> None:
-    """Two addresses for one resource, or for one private address, would displace each other.
+def _reject_duplicate_tags(cluster_id: str, tagged: tuple[Address, ...]) -> None:
+    """Reject floating IPs that share a resource name or a private IP index.
+
+    Two such IPs would keep displacing each other.
 
     Raises:
-        ReportRejected: reason `ambiguous_address`, with the tag that would tell them apart.
+        ReportRejected: With reason `ambiguous_address`. The message names the duplicated tag.
     """
-    by_tag: tuple[tuple[str, list[object]], ...] = (
-        ("eip-arbiter:resource", [a.resource for a in tagged]),
-        ("eip-arbiter:private-ip-index", [a.private_ip_index for a in tagged]),
+    values_by_key: tuple[tuple[str, list[object]], ...] = (
+        ("eip-arbiter:resource", [address.resource for address in tagged]),
+        ("eip-arbiter:private-ip-index", [address.private_ip_index for address in tagged]),
     )
-    for tag, of in by_tag:
-        doubled = [
+    for key, values in values_by_key:
+        duplicates = [
             address.ip
-            for address, value in zip(tagged, of, strict=True)
-            if value is not None and of.count(value) > 1
+            for address, value in zip(tagged, values, strict=True)
+            if value is not None and values.count(value) > 1
         ]
-        if doubled:
-            raise ReportRejected(
-                "ambiguous_address",
-                f"{' and '.join(sorted(doubled))} of cluster {cluster_id} have the same {tag}",
-            )
+        if duplicates:
+            subject = f"{' and '.join(sorted(duplicates))} of cluster {cluster_id}"
+            raise ReportRejected("ambiguous_address", f"{subject} have the same {key}")

@@ -1,4 +1,5 @@
-"""The per-minute check: it asks EC2, tells people of problems, and carries on stalled moves.
+"""The reconciler, a Lambda function that checks every cluster once a minute.
 
-It moves nothing by itself: what the rules want done, it hands to `arbitrate`.
+The reconciler compares the stored state with EC2, sends alerts about problems, and resumes stalled
+moves. It does not move floating IPs itself, but hands each move to the arbitration function.
 """

@@ -1,4 +1,21 @@
-"""One run of the per-minute check. A report drives the arbiter; where none comes, this does."""
+"""Check every cluster once a minute.
+
+The arbiter, which decides where each floating IP belongs, normally runs only when a node sends a
+report. The reconciler covers the cases in which no report arrives. For each cluster, it applies the
+EC2 tags, evaluates the arbiter's rules, repairs drift, tests with dry runs whether EC2 would allow
+a failover, and sends alerts.
+
+Terms used in this module:
+
+- An *address* is a floating IP. It is either an Elastic IP, which maps to the node's private IP at
+  a configured index, or an *overlay IP*, which is a route in VPC route tables and has no index.
+- The *holder* of an address is the node that the arbiter has assigned it to. The address's *term*
+  is a counter that increases with each assignment.
+- A node *claims* an address by reporting that Pacemaker wants the address on that node.
+- *Drift* means that EC2 has an address somewhere other than on its holder.
+- A *dry run* is an EC2 call with `DryRun=true`, which checks permissions and changes nothing.
+- A *silence* is an operator's request to suppress the alerts about a problem.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +29,9 @@ from typing import Any, Protocol
 from eip_contract.reply import EC2_DENIED
 from eip_contract.report import ReportRejected
 
-from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.liveness import is_moved_externally
@@ -43,165 +60,238 @@ from eip_arbiter.ports import (
 from eip_arbiter.reconciler.alerts import restore_unsent, update_alerts
 from eip_arbiter.text import format_duration
 
-# The per-minute comparison of each cluster with EC2: its tags, and where its addresses are.
+MINUTE_MS = 60_000
+"""One minute, which is the interval between two runs."""
+RUN_TIME_LIMIT_MS = 40_000
+"""How long into a run a cluster check may still start, so that the function does not time out."""
+DRY_RUN_TIME_LIMIT_MS = 28_000
+"""How long into a run a dry run may still start.
 
-Places = Mapping[str, Association | None]
+A dry run can take as long as a real move, and the other checks have priority.
+"""
+DRY_RUNS_PER_MINUTE = 60
+"""The limit on dry runs, which leaves most of EC2's request quota for real moves.
+
+EC2 counts a dry run of AssociateAddress like a real call. The whole account shares a bucket of 50
+tokens that refills at 5 per second, so one dry run per second uses a fifth of the refill rate. See
+https://docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
+"""
+DRY_RUN_CLUSTERS_PER_MINUTE = DRY_RUNS_PER_MINUTE // 2
+"""How many clusters get dry runs in one run. This allows two dry runs per cluster on average."""
+STUCK_MOVE_AGE_MS = 10 * MINUTE_MS
+"""The age at which an unfinished move stops suspending the dry runs of all clusters."""
+MAX_RUN_GAP_MS = 150_000
+"""The longest tolerated time between two runs. A longer gap means that several runs were missed."""
+
+Associations = Mapping[str, Association | None]
+"""Where EC2 has each address, by allocation ID. None means that the address is not associated."""
+
+
+# Tags and drift.
 
 
 @dataclass(frozen=True)
 class RegionTags:
-    """What EC2's tags say at one instant; None for what it did not tell, and `failed` says why."""
+    """The tagged addresses and instances of the region, as read at the start of a run.
+
+    Attributes:
+        addresses: The tagged addresses, or None if they could not be read.
+        instances: The cluster ID and the EC2 data of each tagged instance, by instance ID, or None
+            if they could not be read.
+        error: The error that prevented either read, if any.
+    """
 
     addresses: TagScan | None
     instances: Mapping[str, tuple[str, Node]] | None
-    failed: Ec2Error | None = None
+    error: Ec2Error | None = None
 
     @cached_property
     def owners(self) -> Mapping[str, str]:
-        """The cluster that each allocation is tagged for."""
+        """Return the cluster that each address is tagged for, by allocation ID without suffix."""
         clusters = self.addresses.clusters if self.addresses else {}
-        return {_what(each): of for of, found in clusters.items() for each in found.associations}
+        return {
+            _strip_cluster_suffix(allocation_id): cluster_id
+            for cluster_id, tagged in clusters.items()
+            for allocation_id in tagged.associations
+        }
 
-    def elsewhere(self, snapshot: ClusterState) -> frozenset[str]:
-        """The cluster's allocations that are tagged for other clusters."""
-        mine = {address.allocation_id for address in snapshot.addresses.values()}
-        me = snapshot.cluster_id
-        return frozenset(a for a in mine if self.owners.get(_what(a), me) != me)
+    def find_retagged_addresses(self, state: ClusterState) -> frozenset[str]:
+        """Return the allocation IDs of this cluster that are now tagged for another cluster."""
+        allocation_ids = {address.allocation_id for address in state.addresses.values()}
+        return frozenset(
+            allocation_id
+            for allocation_id in allocation_ids
+            if self.owners.get(_strip_cluster_suffix(allocation_id)) not in (None, state.cluster_id)
+        )
 
 
-def _what(allocation_id: str) -> str:
-    """An allocation without whose it is, which some ids say after a `=`."""
+def _strip_cluster_suffix(allocation_id: str) -> str:
+    """Return an allocation ID without the "=<cluster ID>" suffix that overlay IPs have."""
     return allocation_id.partition("=")[0]
 
 
-def read_tags(survey: Ec2Reader, telemetry: Telemetry) -> RegionTags:
-    """What the tags say now, as far as EC2 tells: a run goes on without it."""
+def read_tags(ec2: Ec2Reader, telemetry: Telemetry) -> RegionTags:
+    """Read the tagged addresses and instances of the region.
+
+    An EC2 error is logged and returned in the result, so that the run can continue without tags.
+    """
     addresses = None
     try:
-        addresses = survey.scan_tags()
-        for kind, why in addresses.describe_errors.items():
-            telemetry.error("Tag scan failed for an address kind", kind=kind, error=why)
-        return RegionTags(addresses, survey.describe_tagged_nodes())
+        addresses = ec2.scan_tags()
+        for kind, message in addresses.describe_errors.items():
+            telemetry.error("Tag scan failed for an address kind", kind=kind, error=message)
+        return RegionTags(addresses, ec2.describe_tagged_nodes())
     except Ec2Error as error:
         telemetry.error("Tag scan failed", error=str(error))
         return RegionTags(addresses, None, error)
 
 
 def sync_with_tags(
-    snapshot: ClusterState, tags: RegionTags, found: TaggedAddresses, registry: Discovery
+    state: ClusterState, tags: RegionTags, tagged: TaggedAddresses, discovery: Discovery
 ) -> tuple[ClusterState, tuple[str, ...] | None]:
-    """Makes the state agree with the tags; returns what of them waits, None if nobody can tell."""
+    """Update a cluster's stored nodes and addresses to match their EC2 tags.
+
+    Args:
+        state: The stored cluster.
+        tags: The tags of the whole region.
+        tagged: The addresses that are tagged for this cluster.
+        discovery: Writes the changes.
+
+    Returns:
+        The newest state, and one message for each tag that was not applied. None replaces the
+        messages if an EC2 error prevented the comparison.
+    """
     try:
         if tags.instances is not None:
-            snapshot = registry.sync_nodes(snapshot, tags.instances)
-        tagged = registry.mark_addresses_in_use(snapshot, found.addresses)
-        return registry.sync_addresses(snapshot, tagged, tags.elsewhere(snapshot))
-    except ReportRejected as refused:
-        return snapshot, (str(refused),)
+            state = discovery.sync_nodes(state, tags.instances)
+        addresses = discovery.mark_addresses_in_use(state, tagged.addresses)
+        return discovery.sync_addresses(state, addresses, tags.find_retagged_addresses(state))
+    except ReportRejected as error:
+        return state, (str(error),)
     except Ec2Error as error:
-        registry.telemetry.error(
-            "Tag sync failed; will retry", cluster=snapshot.cluster_id, error=str(error)
+        discovery.telemetry.error(
+            "Tag sync failed; will retry", cluster=state.cluster_id, error=str(error)
         )
-        return snapshot, None
+        return state, None
 
 
-def describe_wrong_location(case: RuleContext, places: Places) -> str:
+def describe_wrong_location(context: RuleContext, associations: Associations) -> str:
     """Describe where EC2 has a misplaced address, or return "" if it is not known to be misplaced.
 
-    The result is "" shortly after a change, because EC2's descriptions lag behind. While a move
-    waits, the address is misplaced if it has reached the stopped target.
+    The result completes the phrase "EC2 showed it ...", for example with "on eni-0abc" or "as
+    unassigned". It is "" shortly after a change, because EC2's Describe calls lag behind.
+
+    During a move, the address counts as misplaced only if it has already reached the target
+    although the move is on hold because the target is not running the service.
     """
-    address, holder, index = case.address, case.holder, case.address.private_ip_index
-    is_young = case.now_ms - address.changed_at_ms < DESCRIBE_LAG_MS
-    if holder is None or is_young or address.allocation_id not in places:
+    address, holder, index = context.address, context.holder, context.address.private_ip_index
+    has_just_changed = context.now_ms - address.changed_at_ms < DESCRIBE_LAG_MS
+    if holder is None or has_just_changed or address.allocation_id not in associations:
         return ""
-    place = places[address.allocation_id]
-    if case.is_moving:
-        location = place.interface_id if place and case.move_blocked_by else ""
+    actual = associations[address.allocation_id]
+    if context.is_moving:
+        location = actual.interface_id if actual and context.move_blocked_by else ""
         has_arrived = holder.interface_id in list_targets(location)
         return f"on {describe_location(location)}" if has_arrived else ""
-    if place is None or place.interface_id != holder.interface_id:
-        return f"on {describe_location(place.interface_id)}" if place else "nowhere"
-    is_right = holder.interface_problem(index) or place.private_ip == holder.private_ip(index)
-    return "" if is_right else f"on {place.private_ip} instead of {holder.private_ip(index)}"
+    if actual is None or actual.interface_id != holder.interface_id:
+        return f"on {describe_location(actual.interface_id)}" if actual else "as unassigned"
+    # If the holder's interface is unsuitable for the address, there is no private IP to expect.
+    is_correct = holder.interface_problem(index) or actual.private_ip == holder.private_ip(index)
+    return "" if is_correct else f"on {actual.private_ip} instead of {holder.private_ip(index)}"
 
 
-def repair_drift(arbiter: Arbiter, snapshot: ClusterState, places: Places) -> ClusterState:
-    """Moves each address back that is elsewhere, and that its node cannot miss.
+def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associations) -> ClusterState:
+    """Move back the misplaced addresses whose holders cannot detect the drift themselves.
 
-    R080 puts back one that left its node. The node's metadata service shows neither a route nor
-    that a person, naming the instance alone, associated it with another private address.
+    A holder notices in its instance metadata when an Elastic IP has left the instance, and rule
+    R080 then moves the IP back. This function handles the two cases that the metadata does not
+    show: a changed route of an overlay IP, and an Elastic IP on the wrong private IP of the holder.
+    The second case occurs when an operator associates the IP by instance ID only.
+
+    Returns:
+        The newest state.
     """
-    for resource in snapshot.addresses:
-        address = snapshot.addresses[resource]
-        case = RuleContext(snapshot, address, arbiter.policy, arbiter.clock())
-        where, place = describe_wrong_location(case, places), places.get(address.allocation_id)
-        if not where or not case.holder or case.is_moving:
+    for resource in state.addresses:
+        address = state.addresses[resource]  # An earlier repair may have replaced `state`.
+        context = RuleContext(state, address, arbiter.policy, arbiter.clock())
+        location = describe_wrong_location(context, associations)
+        if not location or not context.holder or context.is_moving:
             continue
-        if case.is_paused or is_moved_externally(case.holder, resource):
+        if context.is_paused or is_moved_externally(context.holder, resource):
             continue
-        is_here = place and place.interface_id == case.holder.interface_id
-        if is_here or (address.private_ip_index is None and case.is_claiming(case.holder)):
-            snapshot = arbiter.restore_address(snapshot, resource, f"EC2 had it {where}")
-    return snapshot
+        actual = associations.get(address.allocation_id)
+        is_on_holder = actual and actual.interface_id == context.holder.interface_id
+        is_overlay_ip = address.private_ip_index is None
+        if is_on_holder or (is_overlay_ip and context.is_claiming(context.holder)):
+            state = arbiter.restore_address(state, resource, f"EC2 showed it {location}")
+    return state
 
 
-# Dry runs, in turns and at a pace that leaves EC2's tokens to real moves.
-#
-# EC2 counts a dry run of AssociateAddress as the call itself: a bucket of 50 for the whole account,
-# which gets 5 back each second. https://docs.aws.amazon.com/ec2/latest/devguide/ec2-api-
-# throttling.html
-
-DRY_RUNS_PER_MINUTE = 60
-"""One a second: a fifth of what the bucket gets back."""
+# Dry runs.
 
 
-def _dry_run(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
+def _dry_run_move(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
+    """Return EC2's error code for a dry run of a move to the node, or None if EC2 would allow it.
+
+    Raises:
+        Ec2Error: The dry run was inconclusive, because EC2 throttled it or did not respond.
+    """
     private_ip = node.private_ip(address.private_ip_index)
     return ec2.providers[address.kind].dry_run(
         address.allocation_id, node.interface_id, private_ip, node.instance_id_if_unambiguous
     )
 
 
-def find_accepted_node(case: RuleContext, ec2: Ec2Reader) -> str | None:
-    """Return a node that EC2 denied earlier and would accept now, while it still denies the holder.
+def find_accepted_node(context: RuleContext, ec2: Ec2Reader) -> str | None:
+    """Return the ID of a node that EC2 denied the address earlier but would accept now, or None.
 
-    A dry run that also accepts the holder does not see the reason, and proves nothing.
+    This applies only while EC2 is denying the move to the current holder. If a dry run for the
+    holder succeeds, dry runs do not detect the cause of the denial, so they prove nothing about the
+    other nodes either.
     """
-    address, nodes = case.address, case.state.nodes
-    denied = [
-        i for i, answer in address.replies.items() if answer.reason == EC2_DENIED and i in nodes
+    address, nodes = context.address, context.state.nodes
+    denied_ids = [
+        id_ for id_, reply in address.replies.items() if reply.reason == EC2_DENIED and id_ in nodes
     ]
-    if not (denied and address.is_denied and case.holder):
+    if not (denied_ids and address.is_denied and context.holder):
         return None
     try:
-        if not _dry_run(ec2, address, case.holder):
+        if not _dry_run_move(ec2, address, context.holder):
             return None
-        return next((i for i in denied if not _dry_run(ec2, address, nodes[i])), None)
+        return next(
+            (id_ for id_ in denied_ids if not _dry_run_move(ec2, address, nodes[id_])), None
+        )
     except Ec2Error:
         return None  # The dry runs were inconclusive. The next check repeats them.
 
 
-def lift_denial(arbiter: Arbiter, case: RuleContext, instance_id: str) -> None:
-    """Allow a node that EC2 denied earlier to claim the address again.
+def lift_denial(arbiter: Arbiter, context: RuleContext, instance_id: str) -> None:
+    """Allow a node that EC2 denied earlier to claim the address again, by deleting the denial.
 
-    The denied move is retried every 2 s, and each retry changes the state. The state is therefore
-    read again, because a commit on the state from before the dry runs would often fail.
+    The state is read again because the denied move is retried every 2 s and each retry changes the
+    state, so a commit based on the state from before the dry runs would often conflict. The change
+    is recorded under R031, the rule that retries unfinished moves.
     """
-    state = arbiter.store.read(case.state.cluster_id)
-    address = state.addresses.get(case.address.resource) if state else None
-    if state is None or address is None or address.term != case.address.term:
+    state = arbiter.store.read(context.state.cluster_id)
+    address = state.addresses.get(context.address.resource) if state else None
+    if state is None or address is None or address.term != context.address.term:
         return
-    answers = {i: answer for i, answer in address.replies.items() if i != instance_id}
-    message = f"EC2 would move {address.ip} to {case.node_name(instance_id)} now"
-    arbiter.commit(state, address, Update("R031", message, (), answers, address.request))
+    replies = {id_: reply for id_, reply in address.replies.items() if id_ != instance_id}
+    message = f"EC2 would now allow moving {address.ip} to {context.node_name(instance_id)}"
+    arbiter.commit(state, address, Update("R031", message, (), replies, address.request))
 
 
 @dataclass
 class DryRunBudget:
-    """Those of one minute, or of one `doctor`: so many are `left`, and only while `has_time`.
+    """Limits the dry runs of one reconciler run or one `doctor` command.
 
-    The first one that EC2 throttles or does not answer is the last; `trouble` says why.
+    No further dry runs are made after EC2 throttles one or fails to respond.
+
+    Attributes:
+        ec2: Makes the dry runs.
+        remaining: How many more EC2 calls are allowed.
+        has_time: Returns True while another dry run may start.
+        error_code: Why the dry runs were aborted, or "" if they were not.
     """
 
     ec2: Ec2Reader
@@ -210,72 +300,88 @@ class DryRunBudget:
     error_code: str = ""
 
     def check_address(
-        self, case: RuleContext, found: TagScan, before: Ec2Findings | None
+        self, context: RuleContext, scan: TagScan, previous: Ec2Findings | None
     ) -> Ec2Findings | None:
-        """What EC2 has against an address, if anything. A refusal stands until the next try."""
-        address, places = case.address, found.for_cluster(case.state).associations
-        standbys = readiness.list_standby_nodes(case)
-        nodes = [node for node in standbys if not readiness.not_ready_reason(case, node)]
-        # Only a dry run tells why EC2 refuses a move.
-        nodes += [case.holder] if case.holder and address.is_denied else []
-        before = before or Ec2Findings()
-        known = {n.instance_id: before.dry_run_errors.get(n.instance_id) for n in standbys}
-        codes = self._ask(address, nodes)
-        word = Ec2Findings(
-            wrong_location=describe_wrong_location(case, places),
-            is_untagged=address.allocation_id not in places,
-            describe_error=found.describe_errors.get(address.kind, ""),
-            dry_run_errors={node: code for node, code in (known | codes).items() if code},
-        )
-        return None if word == Ec2Findings() else replace(word, at_ms=case.now_ms)
+        """Check the address's location and tag, and dry-run a move to each ready standby node.
 
-    def _ask(self, address: Address, nodes: list[Node]) -> dict[str, str | None]:
-        codes = {}
-        calls = len(address.allocation_id.split(","))  # an Elastic IP, or each route table
-        for node in nodes if self.remaining >= len(nodes) * calls else ():
-            self.remaining -= calls
+        Args:
+            context: The address and its cluster.
+            scan: The tagged addresses of the region.
+            previous: The findings of the previous check, if any. A standby node's dry run error is
+                carried over until a new dry run is made for that node.
+
+        Returns:
+            The problems that were found, or None if there are none.
+        """
+        address, associations = context.address, scan.for_cluster(context.state).associations
+        standbys = readiness.list_standby_nodes(context)
+        targets = [node for node in standbys if not readiness.not_ready_reason(context, node)]
+        # Include the target of a denied move, because only a dry run shows why EC2 denies it.
+        targets += [context.holder] if context.holder and address.is_denied else []
+        old_errors = (previous or Ec2Findings()).dry_run_errors
+        error_codes = {node.instance_id: old_errors.get(node.instance_id) for node in standbys}
+        error_codes |= self._make_dry_runs(address, targets)
+        findings = Ec2Findings(
+            wrong_location=describe_wrong_location(context, associations),
+            is_untagged=address.allocation_id not in associations,
+            describe_error=scan.describe_errors.get(address.kind, ""),
+            dry_run_errors={instance_id: code for instance_id, code in error_codes.items() if code},
+        )
+        return None if findings == Ec2Findings() else replace(findings, at_ms=context.now_ms)
+
+    def _make_dry_runs(self, address: Address, nodes: list[Node]) -> dict[str, str | None]:
+        """Dry-run a move to each node, unless the budget is too small for all of them.
+
+        Returns:
+            EC2's error code, or None for success, by instance ID. Untested nodes are omitted.
+        """
+        error_codes = {}
+        # An Elastic IP takes one call. An overlay IP takes one call for each of the route tables
+        # that its allocation ID lists.
+        calls_per_node = len(address.allocation_id.split(","))
+        for node in nodes if self.remaining >= len(nodes) * calls_per_node else ():
+            self.remaining -= calls_per_node
             try:
                 if not self.has_time():
-                    raise Ec2Error("it is too slow", "")  # noqa: TRY301 - as if EC2 said so
-                codes[node.instance_id] = _dry_run(self.ec2, address, node)
-            except Ec2Error as inconclusive:
-                self.remaining, self.error_code = 0, inconclusive.code
+                    # Running out of time is handled like a call that EC2 did not respond to.
+                    raise Ec2Error("the dry runs took too long", "")  # noqa: TRY301
+                error_codes[node.instance_id] = _dry_run_move(self.ec2, address, node)
+            except Ec2Error as error:
+                self.remaining, self.error_code = 0, error.code
                 break
-        return codes
+        return error_codes
 
 
-RUN_MS = 40_000
-"""So much of the function's time is for all clusters."""
-DRY_MS = 28_000
-"""No dry run begins later: one may take as long as a move, and the other checks come first."""
-IN_TURN = DRY_RUNS_PER_MINUTE // 2
-"""So many clusters have their dry runs in one minute."""
-MINUTE_MS = 60_000
-STUCK_MS = 10 * MINUTE_MS
-"""A move that EC2 has not made for so long keeps nobody's dry runs waiting any more."""
-AWAY_MS = 150_000
-"""Between two runs: more than one is missing."""
+# The run over all clusters.
 
 
 class CheckStore(FleetReader, Protocol):
-    """What the watch remembers from one minute to the next."""
+    """Stores the data that the reconciler keeps between runs."""
 
     def record_run(self, at_ms: int) -> int:
-        """Remembers this run; gives the time of the one before, 0 for none."""
+        """Store the time of this run, and return the time of the previous run, or 0 if none."""
 
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
-        """Remembers which clusters there are, even after their tags are gone."""
+        """Store the IDs of all clusters, so that a cluster that loses its tags is still checked."""
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """Notes until when problems are silenced, by their keys; 0 ends a silence."""
+        """Store the end time of each given silence, by problem key. A time of 0 ends a silence."""
 
-    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
-        """Remembers what a look found, but not the silences, which operators write."""
+    def save_check(self, cluster_id: str, result: CheckResult, /) -> None:
+        """Store the result of a check, except for its silences, which operators write."""
 
 
 @dataclass(frozen=True)
 class Reconciler:
-    """One run looks at every cluster; `gauges` writes metrics, `options` are as in `Judge`."""
+    """The Lambda handler that checks all clusters.
+
+    Attributes:
+        arbiter: Evaluates the rules, and provides the state store, the notifier and the clock.
+        ec2: Reads tags and makes dry runs.
+        fleet_store: Reads all clusters, and stores the results of the checks.
+        gauges: Publishes the stack's metrics, given their values by name.
+        cli_options: The command-line options to add to the commands that alerts suggest.
+    """
 
     arbiter: Arbiter
     ec2: Ec2Reader
@@ -284,181 +390,215 @@ class Reconciler:
     cli_options: str = ""
 
     def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
-        """Check every cluster once, and return the counts of `run`.
+        """Handle a scheduled invocation by calling `run`, and return its result.
 
-        An AWS error is raised. The next run checks again, and `ReconcilerAlarm` fires after three
-        failed runs.
+        AWS errors propagate and fail the invocation. The next run repeats the checks, and
+        `ReconcilerAlarm` fires after three failed runs.
         """
         arbiter = self.arbiter.for_invocation(context.get_remaining_time_in_millis())
         return replace(self, arbiter=arbiter).run()
 
     def run(self) -> dict[str, int]:
-        """Returns how many clusters it looked at, and how many addresses would not fail over.
+        """Check every cluster once, and publish the metrics.
 
-        What fails at EC2 or at one cluster is raised once the others were looked at.
+        If the tag scan or the check of one cluster fails, the remaining clusters are still checked,
+        and the first error is raised at the end.
+
+        Returns:
+            The number of checked clusters under "clusters", and the number of addresses that are
+            not ready for an automatic failover under "not_ready".
         """
-        arbiter, began = self.arbiter, self.arbiter.clock()
-        away_ms = began - (self.fleet_store.record_run(began) or began)
-        # First, so that it comes at the same second of each minute.
-        arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": began, "quiet": True}))
+        arbiter, start_ms = self.arbiter, self.arbiter.clock()
+        gap_ms = start_ms - (self.fleet_store.record_run(start_ms) or start_ms)
+        # The heartbeat is sent first, so that it arrives at the same second of each minute.
+        arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": start_ms, "quiet": True}))
         arbiter.notifier.flush()
-        tags, known = read_tags(self.ec2, arbiter.telemetry), self.fleet_store.list_cluster_ids()
-        ordered = _in_turn(known | set(tags.owners.values()), began)
-        rehearsals = DryRunBudget(self.ec2, has_time=lambda: arbiter.clock() - began < DRY_MS)
-        run = _Run(self, tags, away_ms, rehearsals)
-        found, unchecked, failed = list[ClusterHealth](), 0, list[Exception]()
-        for number, read in enumerate(self.fleet_store.read_clusters(ordered)):
-            left = len(ordered) - number
-            if arbiter.clock() - began > RUN_MS:
-                unchecked += left
-                details = f"skipped {left} of {len(ordered)} clusters; increase ReconcilerMemory"
+        tags = read_tags(self.ec2, arbiter.telemetry)
+        known_ids = self.fleet_store.list_cluster_ids()
+        cluster_ids = _rotate_clusters(known_ids | set(tags.owners.values()), start_ms)
+        budget = DryRunBudget(
+            self.ec2, has_time=lambda: arbiter.clock() - start_ms < DRY_RUN_TIME_LIMIT_MS
+        )
+        run = _Run(self, tags, gap_ms, budget)
+        checked, errors = list[ClusterHealth](), list[Exception]()
+        unchecked = 0
+        for position, record in enumerate(self.fleet_store.read_clusters(cluster_ids)):
+            pending = len(cluster_ids) - position
+            if arbiter.clock() - start_ms > RUN_TIME_LIMIT_MS:
+                unchecked += pending
+                skipped = f"skipped {pending} of {len(cluster_ids)} clusters"
                 arbiter.telemetry.error(
-                    "Out of time; some clusters were not checked", details=details
+                    "Out of time; some clusters were not checked",
+                    details=f"{skipped}; increase ReconcilerMemory",
                 )
                 break
             try:
-                found += run.look(read, is_its_turn=left <= IN_TURN)
-            except Exception as error:  # noqa: BLE001 - raised below
-                unchecked, failed = unchecked + 1, [*failed, error]
+                checked += run.check(record, with_dry_runs=pending <= DRY_RUN_CLUSTERS_PER_MINUTE)
+            except Exception as error:  # noqa: BLE001 - raised after the other clusters are checked
+                unchecked += 1
+                errors.append(error)
+                message = f"{type(error).__name__}: {error}"
                 arbiter.telemetry.error(
-                    "Cluster check failed",
-                    cluster=read.cluster_id,
-                    error=f"{type(error).__name__}: {error}",
+                    "Cluster check failed", cluster=record.cluster_id, error=message
                 )
-        now_known = (known | {cluster.cluster_id for cluster in found}) - run.gone
-        if now_known != known:
-            self.fleet_store.save_cluster_ids(now_known)
-        counts = Counter(cluster.severity for cluster in found)
-        unchecked = max(len(ordered), 1) if tags.failed else unchecked
+        current_ids = (known_ids | {health.cluster_id for health in checked}) - run.retired_ids
+        if current_ids != known_ids:
+            self.fleet_store.save_cluster_ids(current_ids)
+        counts = Counter(health.severity for health in checked)
+        # Without the tags, no cluster was checked fully, and there may be clusters not yet known.
+        unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
         self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
-        if failed or tags.failed:
-            raise tags.failed or failed[0]
-        not_ready = sum(each.failover != "yes" for one in found for each in one.addresses)
-        return {"clusters": len(found), "not_ready": not_ready}
+        if errors or tags.error:
+            raise tags.error or errors[0]
+        not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
+        return {"clusters": len(checked), "not_ready": not_ready}
 
 
 @dataclass(frozen=True)
 class _Run:
-    """What is the same for all clusters of a run; `away_ms` have passed since the last one."""
+    """Checks individual clusters, using the data that all clusters share during one run.
 
-    watch: Reconciler
+    Attributes:
+        reconciler: The reconciler that started the run.
+        tags: The tags that were read at the start of the run.
+        gap_ms: The time since the previous run, or 0 for the first run.
+        budget: The dry runs that remain for this run.
+        retired_ids: The clusters found to have no address, no problem and no alert to resolve.
+            Later runs skip these clusters until an address is tagged for them again.
+    """
+
+    reconciler: Reconciler
     tags: RegionTags
-    away_ms: int
-    rehearsals: DryRunBudget
-    gone: set[str] = field(default_factory=set)
-    """Clusters of which nothing is left to tell: they are looked at again once they have a tag."""
+    gap_ms: int
+    budget: DryRunBudget
+    retired_ids: set[str] = field(default_factory=set)
 
-    def look(self, read: ClusterRecord, *, is_its_turn: bool) -> list[ClusterHealth]:
-        """How a cluster is; nothing for another stack's, or while no node has reported."""
-        arbiter, memory = self.watch.arbiter, self.watch.fleet_store
-        snapshot, before = read.state, read.last_check
-        if snapshot is None and not read.is_missing:
-            # Read alone, so that trouble with one cluster stays its own.
-            snapshot, before = (
-                arbiter.store.read(read.cluster_id),
-                memory.read_last_check(read.cluster_id),
-            )
-        if snapshot is None:
+    def check(self, record: ClusterRecord, *, with_dry_runs: bool) -> list[ClusterHealth]:
+        """Check one cluster, send its alerts, and store the result.
+
+        Returns:
+            A list with the cluster's health as its only item. The list is empty if the cluster has
+            no stored state, because it belongs to another stack or no node has reported yet.
+        """
+        arbiter, fleet_store = self.reconciler.arbiter, self.reconciler.fleet_store
+        state, previous = record.state, record.last_check
+        if state is None and not record.is_missing:
+            # The batch read failed for this cluster. Read it separately, so that an error affects
+            # only this cluster.
+            state = arbiter.store.read(record.cluster_id)
+            previous = fleet_store.read_last_check(record.cluster_id)
+        if state is None:
             return []
-        if snapshot.is_empty:  # Tags that EC2 shows late must not bring back one that has left.
-            seen = CheckResult(alerts=before.alerts)
+        if state.is_empty:
+            # Skip the tag sync, because stale tags from EC2 must not restore a removed cluster.
+            result = CheckResult(alerts=previous.alerts)
         else:
-            snapshot, seen = self._compare(snapshot, before, is_its_turn=is_its_turn)
-        cluster = HealthChecker(
-            arbiter.policy, arbiter.clock, self.watch.cli_options
-        ).check_cluster(snapshot, seen)
-        seen = self._tell(cluster, snapshot, seen)
-        # Messages are saved at every check while a problem is open, so that the number of writes
-        # does not depend on whether their wording has changed.
-        if cluster.problems or seen != before:
-            memory.save_check(snapshot.cluster_id, seen)
-        if not (
-            cluster.addresses
-            or cluster.problems
-            or any(e.notified_severity for e in seen.alerts.values())
-        ):
-            self.gone.add(cluster.cluster_id)
-        return [cluster]
+            state, result = self._reconcile_with_ec2(state, previous, with_dry_runs=with_dry_runs)
+        checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
+        health = checker.check_cluster(state, result)
+        result = self._send_alerts(health, state, result)
+        # The result is saved at every check while a problem is open, so that the number of writes
+        # does not depend on whether the wording of the problem's message has changed.
+        if health.problems or result != previous:
+            fleet_store.save_check(state.cluster_id, result)
+        has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
+        if not (health.addresses or health.problems or has_open_alert):
+            self.retired_ids.add(health.cluster_id)
+        return [health]
 
-    def _compare(
-        self, snapshot: ClusterState, before: CheckResult, *, is_its_turn: bool
+    def _reconcile_with_ec2(
+        self, state: ClusterState, previous: CheckResult, *, with_dry_runs: bool
     ) -> tuple[ClusterState, CheckResult]:
-        """Has the rules decide and asks EC2; what it does not tell stays as it was."""
-        arbiter, preflight, surveyed = self.watch.arbiter, self.watch.ec2, self.tags.addresses
-        if surveyed is None:
-            return arbiter.reconcile(snapshot), before
-        snapshot, waits = sync_with_tags(
-            snapshot, self.tags, surveyed.for_cluster(snapshot), arbiter.discovery
-        )
-        places = surveyed.for_cluster(snapshot).associations
-        snapshot = repair_drift(arbiter, arbiter.reconcile(snapshot), places)
-        if _is_moving(snapshot, arbiter.policy, arbiter.clock()):
-            self.rehearsals.remaining = 0
-        rehearsals, words = (
-            self.rehearsals if is_its_turn else DryRunBudget(preflight, remaining=0),
-            {},
-        )
-        for resource, address in snapshot.addresses.items():
-            case = RuleContext(snapshot, address, arbiter.policy, arbiter.clock())
-            if instance_id := find_accepted_node(case, preflight):
-                lift_denial(arbiter, case, instance_id)
-            if word := rehearsals.check_address(case, surveyed, before.ec2.get(resource)):
-                words[resource] = word
-        return snapshot, replace(
-            before, ec2=words, tag_errors=before.tag_errors if waits is None else waits
-        )
+        """Apply the tags, evaluate the rules, repair drift, and check each address in EC2.
 
-    def _tell(
-        self, cluster: ClusterHealth, snapshot: ClusterState, seen: CheckResult
+        Returns:
+            The newest state and the result of the check. Any part of the result that EC2 could not
+            provide keeps its value from `previous`.
+        """
+        arbiter, ec2, scan = self.reconciler.arbiter, self.reconciler.ec2, self.tags.addresses
+        if scan is None:
+            return arbiter.reconcile(state), previous
+        tagged = scan.for_cluster(state)
+        state, tag_errors = sync_with_tags(state, self.tags, tagged, arbiter.discovery)
+        associations = scan.for_cluster(state).associations
+        state = repair_drift(arbiter, arbiter.reconcile(state), associations)
+        if _has_active_move(state, arbiter.policy, arbiter.clock()):
+            self.budget.remaining = 0  # Leave the account's EC2 request quota to the real move.
+        budget = self.budget if with_dry_runs else DryRunBudget(ec2, remaining=0)
+        findings_by_resource = {}
+        for resource, address in state.addresses.items():
+            context = RuleContext(state, address, arbiter.policy, arbiter.clock())
+            if instance_id := find_accepted_node(context, ec2):
+                lift_denial(arbiter, context, instance_id)
+            if findings := budget.check_address(context, scan, previous.ec2.get(resource)):
+                findings_by_resource[resource] = findings
+        tag_errors = previous.tag_errors if tag_errors is None else tag_errors
+        return state, replace(previous, ec2=findings_by_resource, tag_errors=tag_errors)
+
+    def _send_alerts(
+        self, health: ClusterHealth, state: ClusterState, result: CheckResult
     ) -> CheckResult:
-        """Tells people and the history. What was not sent is told again in a minute."""
-        arbiter, now_ms = self.watch.arbiter, self.watch.arbiter.clock()
-        episodes, news = update_alerts(cluster, seen, now_ms)
-        lines = []
-        if self.away_ms > AWAY_MS:
-            # The nodes may not have been heard yet: their silence is the arbiter's own.
-            episodes, news = dict(seen.alerts), []
-            lines = [f"The control plane was away for up to {format_duration(self.away_ms)}."]
-        for each in news:
-            arbiter.notifier.enqueue(each)
+        """Send the alerts that are due, and record them in the log and the history.
+
+        Returns:
+            `result` with the new alert states. An alert that could not be sent is marked as unsent,
+            so that the next run sends it again.
+        """
+        arbiter, now_ms = self.reconciler.arbiter, self.reconciler.arbiter.clock()
+        alerts, notifications = update_alerts(health, result, now_ms)
+        messages = []
+        if self.gap_ms > MAX_RUN_GAP_MS:
+            # The control plane itself was down, so it may not have received the nodes' reports yet.
+            # Send no alerts in this run, because healthy nodes could appear to be unreachable.
+            alerts, notifications = dict(result.alerts), []
+            duration = format_duration(self.gap_ms)
+            messages = [f"The control plane was unavailable for up to {duration}."]
+        for notification in notifications:
+            arbiter.notifier.enqueue(notification)
+            detail = notification.detail
             if arbiter.notifier.flush():
-                lines.append(f"{each.detail['message']} {each.detail['details']}".rstrip())
+                messages.append(f"{detail['message']} {detail['details']}".rstrip())
             else:
-                episodes[each.detail["key"]] = restore_unsent(each.detail["key"], episodes, seen)
-        # The next outage is another one than that which somebody silenced.
-        if over := {key: 0 for key in seen.silences.keys() - episodes if key.endswith("/down")}:
-            self.watch.fleet_store.save_silences(snapshot.cluster_id, over)
+                alerts[detail["key"]] = restore_unsent(detail["key"], alerts, result)
+        # End the silence of an outage that is over, so that it does not hide the next outage.
+        if ended := {key: 0 for key in result.silences.keys() - alerts if key.endswith("/down")}:
+            self.reconciler.fleet_store.save_silences(state.cluster_id, ended)
         entries = []
-        for number, text in enumerate(lines):
+        for offset_ms, message in enumerate(messages):
             arbiter.telemetry.info(
-                "Problem status changed", rule="problem", cluster=snapshot.cluster_id, details=text
+                "Problem status changed", rule="problem", cluster=state.cluster_id, details=message
             )
-            entries.append(
-                history.build_standalone_entry(snapshot, now_ms + number, "problem", text)
-            )
+            # The offset gives each entry its own timestamp, which keeps the entries in order.
+            entries.append(build_standalone_entry(state, now_ms + offset_ms, "problem", message))
         arbiter.write_history(entries)
-        return replace(seen, alerts=episodes)
+        return replace(result, alerts=alerts)
 
 
-def _in_turn(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
-    """All clusters; those whose turn it is to have dry runs come last.
+def _rotate_clusters(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
+    """Return all cluster IDs in the order of this minute's checks. The order rotates each minute.
 
-    By then it is known whether an address is being moved anywhere. A minute's dry runs may not be
-    enough for all whose turn it is, so each cluster comes to be the first of them: the step from
-    turn to turn has no divisor in common with the number of clusters.
+    Only the last `DRY_RUN_CLUSTERS_PER_MINUTE` clusters get dry runs. They come last because by
+    then the run knows whether one of the earlier clusters has a move in progress.
+
+    The budget may run out before all of those clusters are tested, so every cluster must sometimes
+    be the first of them. A step that is coprime with the number of clusters guarantees that.
     """
     ordered = sorted(cluster_ids)
     count = len(ordered) or 1
-    step = next(step for step in range(IN_TURN, 0, -1) if gcd(step, count) == 1)
-    begin = now_ms // MINUTE_MS * step % count
-    return [*ordered[begin:], *ordered[:begin]]
+    step = next(step for step in range(DRY_RUN_CLUSTERS_PER_MINUTE, 0, -1) if gcd(step, count) == 1)
+    start = now_ms // MINUTE_MS * step % count
+    return [*ordered[start:], *ordered[:start]]
 
 
-def _is_moving(snapshot: ClusterState, policy: Policy, now_ms: int) -> bool:
-    """Whether a move of the cluster may need EC2's tokens now."""
+def _has_active_move(state: ClusterState, policy: Policy, now_ms: int) -> bool:
+    """Return True if the cluster has a move in progress that may need EC2's request quota now.
+
+    A move that is on hold does not count. A move that has been stuck for a long time counts only if
+    EC2 is throttling it.
+    """
     return any(
         address.phase is Phase.MOVING
-        and (address.throttled or now_ms - address.changed_at_ms < STUCK_MS)
-        and not RuleContext(snapshot, address, policy, now_ms).move_blocked_by
-        for address in snapshot.addresses.values()
+        and (address.throttled or now_ms - address.changed_at_ms < STUCK_MOVE_AGE_MS)
+        and not RuleContext(state, address, policy, now_ms).move_blocked_by
+        for address in state.addresses.values()
     )
