@@ -158,7 +158,7 @@ GOOD = {
     "AWS is away": calm(put("aws_away", "", 0, 8)),
     "a lab that stood still": calm(
         put("partition", "n1", 0, 8),
-        function_errors=((BEGAN + 4, "Arbitration: DynamoDB did not answer"),),
+        function_errors=((BEGAN + 4, "Arbitration: DynamoDB call failed"),),
         stalls=((BEGAN + 1, BEGAN + 4),),
         end=end("n1", 4, dead_letters=1),
     ),

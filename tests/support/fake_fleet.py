@@ -44,7 +44,7 @@ class Clusters:
         return frozenset(self.reads)
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
-        nowhere = "the table has no state of it"
+        nowhere = "the cluster is not in the table"
         return [self.reads.get(each, ClusterRecord(each, error=nowhere)) for each in cluster_ids]
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:

@@ -60,7 +60,7 @@ VARIANTS = {
     "rule prefix": "failover: R070: n1 gets it; nothing was done; `force` moves it",
     "unconfirmed outage": "DOWN (unconfirmed): no node in web is reporting",
     "unknown cluster": "no cluster 'web' is known: none of its nodes has reported",
-    "missing state": "the table has no state of it",
+    "missing state": "the cluster is not in the table",
 }
 """What replaces each message: random characters, or wording that belongs to another situation."""
 

@@ -82,9 +82,9 @@ def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster
         answer = listed(settled)
     said = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in answer["clusters"]}
     assert said == {
-        "b": ("down", [UNREAD.format("b") + "its item is broken: KeyError: 'm'."]),
+        "b": ("down", [UNREAD.format("b") + "the stored data is malformed: KeyError: 'm'."]),
         "c": ("down", [said["c"][1][0]]),
-        "d": ("down", [UNREAD.format("d") + "the table has no state of it."]),
+        "d": ("down", [UNREAD.format("d") + "the cluster is not in the table."]),
         "a": ("ok", []),
     }
     assert said["c"][1][0].startswith(UNREAD.format("c") + "TypeError: ")
@@ -114,7 +114,7 @@ class Throttled:
 def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     settled: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fleet_store, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(fleet_store, "BACKOFF_BASE_SECONDS", 0)
     throttled: Any = Throttled(local.dynamodb, times=1)
     with fleet(settled, ["a", "b"]):
         reads = list(DynamoDbFleetStore(throttled, settled.table_name).read_clusters(["a", "b"]))
@@ -123,7 +123,7 @@ def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     assert first.state is not None
     assert (last.state, last.error) == (
         None,
-        "DynamoDB left it out 3 times: the table is throttled",
+        "DynamoDB throttled all 3 read attempts",
     )
 
 
@@ -134,7 +134,7 @@ def test_a_table_that_answers_no_batch_makes_every_cluster_down(
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         answer = listed(settled)
     assert [c["state"] for c in answer["clusters"]] == ["down"] * 2
-    assert answer["message"].startswith(UNREAD.format("a") + "DynamoDB did not answer")
+    assert answer["message"].startswith(UNREAD.format("a") + "DynamoDB call failed")
 
 
 def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
@@ -143,7 +143,7 @@ def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
     aws.faults.set("error", service="dynamodb")
     answer = listed(settled)
     assert answer["outcome"] == "refused"
-    assert answer["message"].startswith("the table cannot be read: DynamoDB did not answer")
+    assert answer["message"].startswith("the table cannot be read: DynamoDB call failed")
 
 
 def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) -> None:

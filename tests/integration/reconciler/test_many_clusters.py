@@ -119,7 +119,7 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
 ) -> None:
     table = watched.cluster.table_name
     memory = DynamoDbFleetStore(watched.local.dynamodb, table)
-    monkeypatch.setattr(fleet_store, "IDS_PER_ITEM", 20)
+    monkeypatch.setattr(fleet_store, "MAX_IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
     memory.save_cluster_ids(ids)
     assert memory.list_cluster_ids() == ids

@@ -96,6 +96,6 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
     codecs = [value for value in vars(fleet_store).values() if isinstance(value, Codec)]
     assert codecs
     for codec in codecs:
-        assert is_dataclass(codec._of)  # noqa: SLF001
-        unstored = {each.name for each in fields(codec._of)} - set(codec._keys)  # noqa: SLF001
+        assert is_dataclass(codec._record_type)  # noqa: SLF001
+        unstored = {each.name for each in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
         assert unstored <= {"silences"}

@@ -7,7 +7,7 @@ import re
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.telemetry import ALARMING, PowertoolsTelemetry
+from eip_arbiter.aws.telemetry import ALARM_METRICS, PowertoolsTelemetry
 from integration.template.translated import ROOT, SECTIONS, properties
 
 from acceptance.plan import MADE
@@ -65,7 +65,7 @@ def test_every_alarm_watches_a_metric_that_is_written(
     resources: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
     found = own_alarms(resources)
-    assert {alarm["MetricName"] for alarm in found} == ALARMING | LEVELS | {"RejectedReports"}
+    assert {alarm["MetricName"] for alarm in found} == ALARM_METRICS | LEVELS | {"RejectedReports"}
     for alarm in found:
         namespace = alarm["Namespace"]["Fn::Sub"].replace("${AWS::StackName}", "the-stack")
         names = [dimension["Name"] for dimension in alarm["Dimensions"]]

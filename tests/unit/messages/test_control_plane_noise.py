@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.queries import format_summary
-from eip_arbiter.aws.fleet_store import read_findings, write_findings
+from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, Update
 from eip_arbiter.decision.quorum_device import decide_vote
@@ -190,7 +190,7 @@ def compute_alerts() -> dict[str, Any]:
     results = {}
     for first, before in clusters.items():
         alerts, opened = update_alerts(before, CheckResult(), NOW + 200_000)
-        stored = read_findings(write_findings(CheckResult(alerts=alerts)), {})
+        stored = decode_check_result(encode_check_result(CheckResult(alerts=alerts)), {})
         for second, after in clusters.items():
             alerts, events = update_alerts(after, stored, NOW + 260_000)
             kinds = tuple(event.detail_type for event in events)

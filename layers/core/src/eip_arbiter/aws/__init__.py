@@ -1,4 +1,6 @@
-"""What speaks to AWS: the only room that knows boto3, botocore or Powertools.
+"""Adapters for DynamoDB, EC2, EventBridge, SNS, logs and metrics.
 
-Each module implements ports that the rooms below define; `assembly` puts them together.
+The adapters implement the protocols that `eip_arbiter.ports` and the other packages define, so that
+those packages do not depend on boto3, botocore or Powertools. `eip_arbiter.app` and the Lambda
+handlers create the adapters.
 """

@@ -1,4 +1,12 @@
-"""The time-outs and retries of the AWS clients: every call has an end."""
+"""Timeouts and retry settings for the AWS clients, and helpers for calling EC2.
+
+Every client has short timeouts, so that the duration of each call has a known limit. The `call_*`
+helpers convert botocore's exceptions to `Ec2Error`, whose `kind` indicates whether the
+call may have taken effect.
+
+A *move* points a floating IP to another node. An Elastic IP is moved by associating it, and an
+*overlay IP*, which is a private IP that VPC route tables direct to a node, by changing its routes.
+"""
 
 from __future__ import annotations
 
@@ -24,29 +32,6 @@ from eip_arbiter.config import (
 )
 from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error, FailureKind
 
-
-def _bounded(connect_seconds: float, read_seconds: float, *, tries: int) -> Config:
-    return Config(
-        connect_timeout=connect_seconds,
-        read_timeout=read_seconds,
-        retries={"mode": "standard", "total_max_attempts": tries},
-    )
-
-
-EC2_CONFIG = _bounded(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, tries=1)
-"""For moves and their dry runs; `Ec2Addresses` makes a call again where the time allows it."""
-EC2_ROUTE_READ_CONFIG = _bounded(connect_seconds=0.5, read_seconds=0.5, tries=1)
-"""For the looks around a change of routes: without an answer the change is made all the same.
-So short that the move takes no longer than an Elastic IP's, whose call may be made again."""
-EC2_DASHBOARD_CONFIG = _bounded(EC2_CONNECT_SECONDS, read_seconds=2, tries=1)
-"""For the dashboard, which is better without the nodes' zones than late."""
-EC2_RECONCILER_CONFIG = _bounded(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, tries=2)
-"""For what the watch asks: no deadline waits for it, so it may wait as long as EC2 says."""
-DYNAMODB_CONFIG = _bounded(1, 1, tries=2)
-EVENTS_CONFIG = DYNAMODB_CONFIG
-
-# How each call to EC2 is made: bounded, made again where that is safe, and failed in one way.
-
 THROTTLING_CODES = (
     "RequestLimitExceeded",
     "Throttling",
@@ -54,12 +39,42 @@ THROTTLING_CODES = (
     "RequestThrottled",
     "EC2ThrottledException",
 )
+"""The error codes with which EC2 rejects a call because of its rate limit."""
+
+
+def _build_config(connect_seconds: float, read_seconds: float, *, attempts: int) -> Config:
+    """Return a client configuration with these timeouts. `attempts` includes the first attempt."""
+    return Config(
+        connect_timeout=connect_seconds,
+        read_timeout=read_seconds,
+        retries={"mode": "standard", "total_max_attempts": attempts},
+    )
+
+
+EC2_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=1)
+"""The configuration for moves and their dry runs. botocore must not retry, because a move has a
+deadline. `call_with_retry` retries a call only if there is enough time."""
+EC2_ROUTE_READ_CONFIG = _build_config(connect_seconds=0.5, read_seconds=0.5, attempts=1)
+"""The configuration for reading route tables before and after a route change. The routes are
+changed even if a read fails. The timeouts are short so that moving an overlay IP takes no longer
+than moving an Elastic IP with one retry."""
+EC2_DASHBOARD_CONFIG = _build_config(EC2_CONNECT_SECONDS, read_seconds=2, attempts=1)
+"""The configuration for looking up the nodes' Availability Zones. The timeout is short because a
+dashboard without the zones is better than a slow dashboard."""
+EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)
+"""The configuration for the reconciler, which checks all clusters once a minute. botocore may back
+off and retry, because no move's deadline depends on these calls."""
+DYNAMODB_CONFIG = _build_config(connect_seconds=1, read_seconds=1, attempts=2)
+"""The configuration for DynamoDB, which normally responds within milliseconds."""
+EVENTS_CONFIG = DYNAMODB_CONFIG
+"""The configuration for publishing notifications."""
 
 
 def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> Ec2Error:
-    """Convert a client's exception. This is the only place that classifies EC2's errors.
+    """Convert a botocore exception to an `Ec2Error` with the matching `FailureKind`.
 
-    From HTTP status 500 on, EC2 may have run the call, whatever the code says. See
+    This is the only function that classifies EC2's errors. If the HTTP status is 500 or higher, EC2
+    may have run the call, so the outcome is unknown. See
     https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
     """
     if not isinstance(error, ClientError):
@@ -74,69 +89,80 @@ def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> 
     elif status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.REQUEST_TIMEOUT:
         kind = FailureKind.UNKNOWN
     else:
+        # REJECTED means that the call would fail for any node, and DENIED that it fails for this
+        # node. An IP that is already associated is unavailable to every node.
         kind = FailureKind.REJECTED if code == ALREADY_ASSOCIATED else FailureKind.DENIED
     return Ec2Error(code, str(error), kind)
 
 
-def call_with_retry(call: Callable[..., Any], **parameters: Any) -> Any:
-    """One EC2 call, made again where it was throttled or cut off, within `EC2_CALL_MS` in all.
+def call_with_retry(method: Callable[..., Any], **parameters: Any) -> Any:
+    """Call an EC2 client method, and retry once after a transient error such as throttling.
+
+    The retry is made only if it can start within `EC2_RETRY_WINDOW_SECONDS` of the first attempt,
+    so that both attempts together take no longer than `config.EC2_CALL_MS`.
 
     Raises:
-        MoveFailedError: EC2 refused, or did not answer in time.
+        Ec2Error: EC2 returned an error or did not respond in time.
     """
-    again_until = time.monotonic() + EC2_RETRY_WINDOW_SECONDS - EC2_RETRY_DELAY_SECONDS
+    retry_deadline = time.monotonic() + EC2_RETRY_WINDOW_SECONDS - EC2_RETRY_DELAY_SECONDS
     try:
-        return call_once(call, **parameters)
+        return call_once(method, **parameters)
     except Ec2Error as error:
-        first = error
-        if first.is_permanent or time.monotonic() > again_until:
+        first_error = error
+        if first_error.is_permanent or time.monotonic() > retry_deadline:
             raise
     time.sleep(EC2_RETRY_DELAY_SECONDS)
     try:
-        return call_once(call, **parameters)
-    except Ec2Error as second:
-        # The first one may still be under way where it was cut off, whatever EC2 says to this one.
-        if not first.is_definite:
-            second.kind = FailureKind.UNKNOWN
+        return call_once(method, **parameters)
+    except Ec2Error as second_error:
+        # If the first attempt got no definite response, that attempt may still take effect. The
+        # overall outcome is then unknown, regardless of why the second attempt failed.
+        if not first_error.is_definite:
+            second_error.kind = FailureKind.UNKNOWN
         raise
 
 
-def call_once(call: Callable[..., Any], **parameters: Any) -> Any:
-    """One EC2 call.
+def call_once(method: Callable[..., Any], **parameters: Any) -> Any:
+    """Call an EC2 client method, and return its response.
 
     Raises:
-        MoveFailedError: EC2 refused, or did not answer in time.
+        Ec2Error: EC2 returned an error or did not respond in time.
     """
     try:
-        return call(**parameters)
+        return method(**parameters)
     except (ClientError, BotoCoreError, ResponseParserError) as error:
         raise classify_error(error) from error
 
 
-def call_dry_run(call: Callable[..., Any], **parameters: Any) -> str | None:
-    """Make a dry run, and return the code with which EC2 would refuse the call, or None.
+def call_dry_run(method: Callable[..., Any], **parameters: Any) -> str | None:
+    """Make a dry run, and return the error code that the real call would get, or None for success.
 
-    Only the code is returned, because EC2's message differs from call to call.
+    Only the code is returned, because EC2's error message differs from call to call.
 
     Raises:
-        MoveFailedError: The dry run was throttled or got no definite response, so it shows nothing
-            about the real call.
+        Ec2Error: The dry run was throttled or got no definite response, so it does not predict the
+            outcome of the real call.
     """
     try:
-        call_once(call, **parameters, DryRun=True)
+        call_once(method, **parameters, DryRun=True)
     except Ec2Error as error:
         if not error.is_permanent:
             raise
+        # EC2 reports a successful dry run as the error "DryRunOperation".
         return None if error.code == "DryRunOperation" else error.code
-    raise AssertionError("a dry run always ends in an error")
+    raise AssertionError("EC2 must respond to a dry run with an error code")
 
 
-def call_paginated(call: Callable[..., Any], what: str, **parameters: Any) -> list[Any]:
-    """What all pages of an answer list under this key; each is asked for `once`."""
-    found = []
+def call_paginated(method: Callable[..., Any], result_key: str, **parameters: Any) -> list[Any]:
+    """Call a paginated EC2 client method, and return the items under `result_key` from all pages.
+
+    Raises:
+        Ec2Error: The request for a page failed.
+    """
+    items = []
     while True:
-        answer = call_once(call, **parameters)
-        found += answer[what]
-        if not answer.get("NextToken"):
-            return found
-        parameters["NextToken"] = answer["NextToken"]
+        response = call_once(method, **parameters)
+        items += response[result_key]
+        if not response.get("NextToken"):
+            return items
+        parameters["NextToken"] = response["NextToken"]

@@ -1,7 +1,18 @@
-"""The state item's shape: snapshot to item and back. Only the DynamoDB store imports this.
+"""Converts a `ClusterState` to its DynamoDB item, the *state item*, and back.
 
-Keys that nodes read are the contract's; the others are named here. They are short because a
-two-node item has to stay below 1 KB, one write unit; defaults are left out.
+This module works with plain Python values rather than DynamoDB's typed attributes. The keys that
+nodes also read are defined in `eip_contract.state`, and the other keys are defined here. Keys are
+short and default values are omitted, because the item of a two-node cluster must stay below 1 KB,
+which is one write capacity unit.
+
+Terms:
+
+- A *record* is the map that stores one object, such as a node or a floating IP (`Address`).
+- A *report* is the status message that each node sends periodically.
+- A *challenge* begins when a node asks for an IP or loses contact with a peer.
+- The *outbox* holds history entries that may not have been copied to their own items yet.
+- A *tombstone* identifies the last report of a removed node, so that older reports are rejected.
+- The *version* is a counter in the state item that makes writes a compare-and-swap.
 """
 
 from __future__ import annotations
@@ -31,82 +42,119 @@ from eip_arbiter.decision.models import (
     Tombstone,
 )
 
-# Writes a dataclass as a map with short keys, and reads it back, from one table of its fields.
+CHALLENGES = "al"
+"""The key of the map that stores when each node's challenge began."""
+INSTANCE_EVENTS = "e"
+"""The key of the map that stores the last EC2 shutdown event of each node."""
+NODE_MAPS = (key.NODES, key.REPORTS, CHALLENGES, INSTANCE_EVENTS)
+"""The keys of the maps that are indexed by the instance IDs of registered nodes."""
+OUTBOX = "x"
+"""The key of the outbox, which maps a version (as a string) to the history entry written with that
+version. The attribute does not exist until the first entry is written."""
+RESOURCE_STATES = "k"
+"""In a report's record, the key of the required `ResourceState` fields, by resource name."""
+RESOURCE_DETAILS = "c"
+"""In a report's record, the key of the optional `ResourceState` fields, by resource name."""
+REASON_CODES = "rc"
+"""In a report's record, the key of `ResourceState.reason_code`, by resource name. The codes have
+their own key because an older release would reject a longer list in `RESOURCE_DETAILS`."""
 
 T = TypeVar("T")
 
+Changes = dict[tuple[str, ...], Any]
+"""New values by document path, such as `(key.ADDRESSES, resource)`. None removes the attribute."""
+
 
 class Key(NamedTuple):
-    """The key of a field, and how its value is converted. The table returns lists for tuples."""
+    """Describes how one field of a dataclass is stored.
+
+    Attributes:
+        name: The field's key in the stored record.
+        decode: Converts the stored value to the field's value. By default, a list becomes a tuple.
+        encode: Converts the field's value to the stored value. By default, a tuple becomes a list.
+        always: Whether the field is stored even if it has its default value. Such a key is required
+            when the record is decoded.
+    """
 
     name: str
-    read: Callable[[Any], Any] = lambda raw: tuple(raw) if isinstance(raw, list) else raw
-    write: Callable[[Any], Any] = lambda value: list(value) if isinstance(value, tuple) else value
+    decode: Callable[[Any], Any] = lambda raw: tuple(raw) if isinstance(raw, list) else raw
+    encode: Callable[[Any], Any] = lambda value: list(value) if isinstance(value, tuple) else value
     always: bool = False
 
 
 class Codec(Generic[T]):
-    """Leaves out a field that has its default, unless `always`. Ignores keys that it lacks."""
+    """Converts instances of one dataclass to stored records and back."""
 
-    def __init__(self, of: type[T], /, **keys: str | Key) -> None:
-        self._of = of
-        self._keys = {name: Key(key) if isinstance(key, str) else key for name, key in keys.items()}
+    def __init__(self, record_type: type[T], /, **keys: str | Key) -> None:
+        """Define the stored format of the dataclass `record_type`.
+
+        Each keyword argument maps a field name to its stored key. The value is a string, or a `Key`
+        if the field needs options. Fields that are not listed are not stored in the record.
+        """
+        self._record_type = record_type
+        self._keys = {
+            name: Key(spec) if isinstance(spec, str) else spec for name, spec in keys.items()
+        }
         self._defaults = {
-            each.name: each.default if each.default_factory is MISSING else each.default_factory()
-            for each in fields(of)  # type: ignore[arg-type] # only dataclasses come here
+            field.name: field.default
+            if field.default_factory is MISSING
+            else field.default_factory()
+            for field in fields(record_type)  # type: ignore[arg-type] # T is always a dataclass
         }
 
-    def write(self, value: T) -> dict[str, Any]:
-        """The map, exactly as the table returns it: a repeated write knows its work by that."""
+    def encode(self, value: T) -> dict[str, Any]:
+        """Return the record for `value`, omitting default values unless their key sets `always`.
+
+        The record must equal the record that DynamoDB later returns (for example, lists instead of
+        tuples), because a retried write compares the two to detect that it has already succeeded.
+        """
         return {
-            key.name: key.write(getattr(value, name))
-            for name, key in self._keys.items()
-            if key.always or getattr(value, name) != self._defaults[name]
+            spec.name: spec.encode(getattr(value, name))
+            for name, spec in self._keys.items()
+            if spec.always or getattr(value, name) != self._defaults[name]
         }
 
-    def read(self, raw: Mapping[str, Any], /, **given: Any) -> T:
-        """The value; `given` are the fields that are stored outside this map."""
-        found = {
-            name: key.read(raw[key.name])
-            for name, key in self._keys.items()
-            if key.always or key.name in raw
+    def decode(self, record: Mapping[str, Any], /, **other_fields: Any) -> T:
+        """Build the dataclass from a record, ignoring unknown keys.
+
+        `other_fields` supplies the fields that are stored outside this record.
+        """
+        values = {
+            name: spec.decode(record[spec.name])
+            for name, spec in self._keys.items()
+            if spec.always or spec.name in record
         }
-        return self._of(**found, **given)
+        return self._record_type(**values, **other_fields)
 
 
-def read_positional(record_type: type[T], values: Sequence[Any]) -> T:
-    """Build a dataclass or named tuple from a list of its fields in declaration order.
+def _decode_list(record_type: type[T], values: Sequence[Any]) -> T:
+    """Build a dataclass or named tuple from a list of its field values in declaration order.
 
-    New fields are only ever appended, so extra values come from a newer version and are ignored.
+    New fields are only ever appended, so extra values come from a newer release and are ignored.
     """
-    known = len(record_type.__match_args__)  # type: ignore[attr-defined] # both kinds have it
-    return record_type(*values[:known])
+    # Both dataclasses and named tuples list their field names in `__match_args__`.
+    field_count = len(record_type.__match_args__)  # type: ignore[attr-defined] # see above
+    return record_type(*values[:field_count])
 
 
-CHALLENGES, INSTANCE_EVENTS, MEMBERSHIP_KEY = "al", "e", "w"
-NODE_MAPS = (key.NODES, key.REPORTS, CHALLENGES, INSTANCE_EVENTS)
-"""The maps of the state item whose keys are instance IDs of registered nodes."""
-PAUSED_BY, PAUSE_REPLACED = "pb", "pr"
-OUTBOX = "x"
-"""Lines by their version, as text; not there before the first one."""
-STATES, CHANCES = "k", "c"
-"""In a report's record, by resource: the required fields of its state, and the optional ones."""
-REASON_CODES = "rc"
-"""In a report's record, by resource. An older stack would reject a longer list in `CHANCES`."""
+def _encode_progress(progress: RequestProgress) -> list[str]:
+    """Return a node's progress on an operator's failover request as a list.
+
+    To keep the item small, the detail is stored only for a failure. It is not used otherwise.
+    """
+    return [progress.id, progress.state, *([progress.detail] if progress.state == "failed" else [])]
 
 
-def _from_progress(order: RequestProgress) -> list[str]:
-    """Only of a failure does anybody ask why; the item has to stay small."""
-    return [order.id, order.state, *([order.detail] if order.state == "failed" else [])]
-
-
-def _by_instance(name: str, of: type[Reply | Takeover | Vote]) -> Key:
+def _build_instance_map_key(name: str, record_type: type[Reply | Takeover | Vote]) -> Key:
+    """Return the `Key` for a map from instance IDs to named tuples, which are stored as lists."""
     return Key(
         name,
-        lambda raw: {instance: read_positional(of, fields) for instance, fields in raw.items()},
+        lambda raw: {instance: _decode_list(record_type, raw[instance]) for instance in raw},
         lambda values: {instance: list(value) for instance, value in values.items()},
     )
 
+
+# The stored format of each record. A key must never change, because existing items use it.
 
 NODE = Codec(
     Node,
@@ -138,10 +186,10 @@ _REPORT = Codec(
     public_ips="ips",
     left="lf",
     followed="fo",
-    ballot=Key(key.BALLOT, lambda raw: read_positional(Ballot, raw)),
-    request=Key("o", lambda raw: read_positional(RequestProgress, raw), _from_progress),
+    ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),
+    request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
 )
-_ORDER = Codec(
+_FAILOVER_REQUEST = Codec(
     FailoverRequest,
     id=key.REQUEST_ID,
     target=key.REQUEST_TARGET,
@@ -150,7 +198,7 @@ _ORDER = Codec(
     until_ms=key.REQUEST_UNTIL,
     previous_holder="h",
 )
-ADDRESS = Codec(
+_ADDRESS = Codec(
     Address,
     allocation_id=key.ALLOCATION,
     ip=key.IP,
@@ -164,15 +212,16 @@ ADDRESS = Codec(
     holder=key.HOLDER,
     term=Key(key.TERM, always=True),
     phase=Key(key.PHASE, Phase, lambda phase: phase.value, always=True),
+    # `DynamoDbStore.confirm_move` stores "" in these two fields to mean None.
     association_id=Key("as", lambda raw: raw or None),
     interface_id=Key("e", lambda raw: raw or None),
     deadline_ms="d",
     changed_at_ms="ch",
     rule="r",
-    request=Key(key.REQUEST, _ORDER.read, _ORDER.write),
+    request=Key(key.REQUEST, _FAILOVER_REQUEST.decode, _FAILOVER_REQUEST.encode),
     ended_requests="eo",
-    replies=_by_instance(key.REPLIES, Reply),
-    takeovers=_by_instance("tk", Takeover),
+    replies=_build_instance_map_key(key.REPLIES, Reply),
+    takeovers=_build_instance_map_key("tk", Takeover),
     granted_at_ms="g",
     consecutive_failovers="n",
     false_drift_count="dn",
@@ -182,8 +231,8 @@ ADDRESS = Codec(
     discovered_at_ms="fa",
     is_foreign="fo",
 )
-EC2_EVIDENCE = Codec(InstanceStateEvent, state="s", at_ms="t", incarnation="i")
-_LINE = Codec(
+INSTANCE_EVENT = Codec(InstanceStateEvent, state="s", at_ms="t", incarnation="i")
+_HISTORY_ENTRY = Codec(
     HistoryEntry,
     at_ms="at",
     resource="r",
@@ -193,155 +242,168 @@ _LINE = Codec(
     rule="u",
     facts=Key("f", HistoryFacts.from_json, HistoryFacts.to_json),
 )
-_FORMER = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
-MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s")
-VOTES = _by_instance(key.VOTES, Vote)
+_TOMBSTONE = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
+_MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s")
+_VOTES = _build_instance_map_key(key.VOTES, Vote)
 _CLUSTER = Codec(
     ClusterState,
     version=key.VERSION,
     table_id=key.TABLE_ID,
     paused_until_ms=key.PAUSED_UNTIL,
-    paused_by=PAUSED_BY,
-    replaced_pause=PAUSE_REPLACED,
-    membership=Key(MEMBERSHIP_KEY, MEMBERSHIP.read, MEMBERSHIP.write),
-    votes=VOTES,
+    paused_by="pb",
+    replaced_pause="pr",
+    membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
+    votes=_VOTES,
 )
 
 
 def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
-    """The snapshot of a plain item."""
-    former = [
-        (instance, _FORMER.read(raw)) for instance, raw in item.get(key.TOMBSTONES, {}).items()
+    """Build a cluster's state from its state item, with outbox and tombstones oldest first."""
+    tombstones = [
+        (instance, _TOMBSTONE.decode(raw)) for instance, raw in item.get(key.TOMBSTONES, {}).items()
     ]
-    lines = [
-        _to_line(cluster_id, int(version), raw) for version, raw in item.get(OUTBOX, {}).items()
+    outbox = [
+        _decode_outbox_entry(cluster_id, int(version), record)
+        for version, record in item.get(OUTBOX, {}).items()
     ]
-    return _CLUSTER.read(
+    return _CLUSTER.decode(
         item,
         cluster_id=cluster_id,
-        nodes={instance: _to_node(instance, item) for instance in item[key.NODES]},
-        addresses={r: ADDRESS.read(raw, resource=r) for r, raw in item[key.ADDRESSES].items()},
-        outbox=tuple(sorted(lines, key=lambda line: line.version)),
-        tombstones=dict(sorted(former, key=lambda entry: (entry[1].received_at_ms, entry[0]))),
+        nodes={instance_id: _decode_node(instance_id, item) for instance_id in item[key.NODES]},
+        addresses={
+            name: _ADDRESS.decode(raw, resource=name) for name, raw in item[key.ADDRESSES].items()
+        },
+        outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
+        # Each pair is (instance ID, tombstone). The instance ID breaks ties.
+        tombstones=dict(sorted(tombstones, key=lambda pair: (pair[1].received_at_ms, pair[0]))),
     )
 
 
-Changes = dict[tuple[str, ...], Any]
-"""New values by document path, such as `(key.ADDRESSES, resource)`. None removes the attribute."""
+def _decode_node(instance_id: str, item: Mapping[str, Any]) -> Node:
+    """Build a node from its entries in the state item's `NODE_MAPS`."""
+    report = item[key.REPORTS].get(instance_id)
+    event = item[INSTANCE_EVENTS].get(instance_id)
+    return NODE.decode(
+        item[key.NODES][instance_id],
+        instance_id=instance_id,
+        report=None if report is None else _decode_report(report),
+        challenge_since_ms=item[CHALLENGES].get(instance_id),
+        ec2_event=None if event is None else INSTANCE_EVENT.decode(event),
+    )
+
+
+def _decode_report(record: Mapping[str, Any]) -> LastReport:
+    """Build a report from its record, in which each resource is spread over three maps."""
+    details = record.get(RESOURCE_DETAILS, {})
+    codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
+    resources = {
+        name: replace(
+            _decode_list(ResourceState, [state, for_ms, *details.get(name, ())]),
+            reason_code=codes.get(name),
+        )
+        for name, (state, for_ms, *_unknown_fields) in record[RESOURCE_STATES].items()
+    }
+    return _REPORT.decode(record, resources=resources)
+
+
+def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any]) -> HistoryEntry:
+    """Build a history entry from the record that `encode_outbox_entry` returned."""
+    message = strip_rule_prefix(record["s"], rule=record.get("u", ""))
+    return _HISTORY_ENTRY.decode(record, cluster_id=cluster_id, version=version, message=message)
+
+
+def strip_rule_prefix(message: str, rule: str) -> str:
+    """Return a history entry's stored message without the leading rule ID, such as "R031: ".
+
+    Messages are stored with that prefix because the previous release expects it after a rollback.
+    """
+    return message.removeprefix(f"{rule}: ")
 
 
 def diff_states(before: ClusterState, after: ClusterState) -> Changes:
-    """Return the changes that turn the item of `before` into the item of `after`.
+    """Return the changes that turn the state item of `before` into the state item of `after`.
 
-    The version and the outbox are left to the store. Reports, challenges and EC2 events change
-    without a new version, so they are never written here. They are removed with their node, even
-    if they arrived after `before` was read.
+    The result excludes the version and the outbox, which the caller updates. It also never sets a
+    report, a challenge or an EC2 event, because those change without a new version and `after` may
+    have outdated copies. Removing a node does remove all three, even if they were stored after
+    `before` was read.
     """
-    old, new = _encode_versioned(before), _encode_versioned(after)
+    old, new = _encode_versioned_attributes(before), _encode_versioned_attributes(after)
     changes = {path: new.get(path) for path in old | new if old.get(path) != new.get(path)}
     removed = [instance_id for instance_id in before.nodes if instance_id not in after.nodes]
     return changes | {(name, instance_id): None for instance_id in removed for name in NODE_MAPS}
 
 
-def _encode_versioned(state: ClusterState) -> Changes:
-    """Return the attributes that `Store.write` can set, each of which is written as a whole."""
-    attributes = _CLUSTER.write(state) | {key.TOMBSTONES: encode_tombstones(state.tombstones)}
+def _encode_versioned_attributes(state: ClusterState) -> Changes:
+    """Return the attributes that `diff_states` compares, by document path.
+
+    These attributes change only together with the version, so each can be overwritten as a whole.
+    """
+    attributes = _CLUSTER.encode(state) | {key.TOMBSTONES: _encode_tombstones(state.tombstones)}
     del attributes[key.VERSION]
     top_level: Changes = {(name,): value for name, value in attributes.items()}
     return top_level | encode_addresses(state.addresses.values())
 
 
 def encode_addresses(addresses: Iterable[Address]) -> Changes:
-    """Return the changes that write these addresses."""
-    return {(key.ADDRESSES, address.resource): ADDRESS.write(address) for address in addresses}
+    """Return the changes that store these floating IPs in the state item."""
+    return {(key.ADDRESSES, address.resource): _ADDRESS.encode(address) for address in addresses}
 
 
 def encode_outbox_entry(entry: HistoryEntry) -> dict[str, Any]:
-    """Return the record of a history entry that waits in the state item."""
-    return {**_LINE.write(entry), "s": entry.prefixed_message}
+    """Return the record that stores a history entry in the outbox."""
+    return {**_HISTORY_ENTRY.encode(entry), "s": entry.prefixed_message}
 
 
-def _to_line(cluster_id: str, version: int, raw: Mapping[str, Any]) -> HistoryEntry:
-    text = strip_rule_prefix(raw["s"], raw.get("u", ""))
-    return _LINE.read(raw, cluster_id=cluster_id, version=version, message=text)
-
-
-def strip_rule_prefix(sentence: str, rule: str) -> str:
-    """Return a history entry's text without the rule, which is also stored in front of it.
-
-    The previous release expects that prefix, so entries stay readable after a rollback.
-    """
-    return sentence.removeprefix(f"{rule}: ")
-
-
-def _to_node(instance: str, item: Mapping[str, Any]) -> Node:
-    report, evidence = item[key.REPORTS].get(instance), item[INSTANCE_EVENTS].get(instance)
-    return NODE.read(
-        item[key.NODES][instance],
-        instance_id=instance,
-        report=None if report is None else _to_report(report),
-        challenge_since_ms=item[CHALLENGES].get(instance),
-        ec2_event=None if evidence is None else EC2_EVIDENCE.read(evidence),
-    )
-
-
-def _to_report(raw: Mapping[str, Any]) -> LastReport:
-    chances = raw.get(CHANCES, {})
-    codes = {name: ReasonCode.parse(code) for name, code in raw.get(REASON_CODES, {}).items()}
-    resources = {
-        name: replace(
-            read_positional(ResourceState, [state, for_ms, *chances.get(name, ())]),
-            reason_code=codes.get(name),
-        )
-        for name, (state, for_ms, *_newer) in raw[STATES].items()
-    }
-    return _REPORT.read(raw, resources=resources)
-
-
-def encode_state_for_nodes(snapshot: ClusterState) -> dict[str, Any]:
-    """What nodes read of the item, as the table has it after this snapshot."""
-    nodes = snapshot.nodes.values()
-    return {
-        key.VERSION: snapshot.version,
-        key.TABLE_ID: snapshot.table_id,
-        key.PAUSED_UNTIL: snapshot.paused_until_ms,
-        key.NODES: {node.instance_id: NODE.write(node) for node in nodes},
-        key.REPORTS: {n.instance_id: encode_report(n.report) for n in nodes if n.report},
-        key.ADDRESSES: {name: ADDRESS.write(a) for name, a in snapshot.addresses.items()},
-        key.TOMBSTONES: encode_tombstones(snapshot.tombstones),
-        **({key.VOTES: VOTES.write(snapshot.votes)} if snapshot.votes else {}),
-    }
-
-
-def encode_tombstones(former: Mapping[str, Tombstone]) -> dict[str, Any]:
-    """What forgotten nodes had said last."""
-    return {instance: _FORMER.write(report) for instance, report in former.items()}
+def _encode_tombstones(tombstones: Mapping[str, Tombstone]) -> dict[str, Any]:
+    """Return the records of the removed nodes' tombstones, by instance ID."""
+    return {instance: _TOMBSTONE.encode(tombstone) for instance, tombstone in tombstones.items()}
 
 
 def encode_report(report: LastReport) -> dict[str, Any]:
-    """A report's record."""
-    raw = _REPORT.write(report)
-    raw[STATES] = {name: [r.state, r.for_ms] for name, r in report.resources.items()}
-    chances = {name: said for name, r in report.resources.items() if (said := _from_chance(r))}
-    codes = {name: r.reason_code.value for name, r in report.resources.items() if r.reason_code}
-    optional = {CHANCES: chances, REASON_CODES: codes}
-    return raw | {name: value for name, value in optional.items() if value}
+    """Return the record that stores a node's report, omitting optional maps that are empty."""
+    record = _REPORT.encode(report)
+    resources = report.resources.items()
+    record[RESOURCE_STATES] = {name: [status.state, status.for_ms] for name, status in resources}
+    details = {name: values for name, status in resources if (values := _encode_details(status))}
+    codes = {name: status.reason_code.value for name, status in resources if status.reason_code}
+    optional = {RESOURCE_DETAILS: details, REASON_CODES: codes}
+    return record | {name: value for name, value in optional.items() if value}
 
 
-def _from_chance(state: ResourceState) -> list[Any]:
-    """The optional fields, without what is not said at the end."""
-    said = [state.could_run, state.next_node, state.reason, state.claim, state.group]
-    while said and said[-1] in (None, ""):
-        said.pop()
-    return said
+def _encode_details(status: ResourceState) -> list[Any]:
+    """Return a resource's optional fields as a list, without trailing default values.
+
+    The order must match the fields of `ResourceState`, because the list is decoded by position.
+    """
+    values = [status.could_run, status.next_node, status.reason, status.claim, status.group]
+    while values and values[-1] in (None, ""):
+        values.pop()
+    return values
 
 
-# What a node is answered that reports by the function's URL: the state that it would read next.
-#
-# The state has the shape of the table's own answer, so that a node has one reader for both.
+def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
+    """Return the attributes of the state item that the agent on each node reads."""
+    nodes = state.nodes.values()
+    return {
+        key.VERSION: state.version,
+        key.TABLE_ID: state.table_id,
+        key.PAUSED_UNTIL: state.paused_until_ms,
+        key.NODES: {node.instance_id: NODE.encode(node) for node in nodes},
+        key.REPORTS: {
+            node.instance_id: encode_report(node.report) for node in nodes if node.report
+        },
+        key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},
+        key.TOMBSTONES: _encode_tombstones(state.tombstones),
+        **({key.VOTES: _VOTES.encode(state.votes)} if state.votes else {}),
+    }
 
 
 def encode_state_response(state: ClusterState) -> dict[str, Any]:
-    """Return the body of the function URL's response, in the shape of a `GetItem` response."""
+    """Return the response body for a node that sent its report to the Lambda function URL.
+
+    The body contains the state that the node would otherwise read from DynamoDB. It has the format
+    of a GetItem response, so that the node can parse both sources with the same code.
+    """
     item = {name: to_attribute(value) for name, value in encode_state_for_nodes(state).items()}
     return {"Item": item}

@@ -1,13 +1,28 @@
-"""Stores cluster state in DynamoDB: one item for each cluster, one conditional call for each write.
+"""Stores the state of clusters in DynamoDB, with one item for each cluster.
 
-The table has these items (partition key / sort key):
+This module writes the following items (partition key / sort key):
 
-- `cluster#<id>` / `state`: the cluster's state.
-- `cluster#<id>` / `history#...`: one history entry.
-- `instance#<id>` / `member`: the instance's cluster, which EC2's events do not name.
+- `cluster#<id>` / `state`: The *state item*, which holds a cluster's nodes, their latest reports
+  and its floating IPs. The `codec` module defines the format.
+- `cluster#<id>` / `history#...`: One entry of the cluster's history.
+- `instance#<id>` / `member`: The ID of the instance's cluster. This item is needed because EC2
+  events name only the instance.
 
-Never use transactions on the state item. They would conflict with the frequent reports during a
-failover.
+Each change to the state item is a single conditional call. Never use transactions on the state
+item, because they would conflict with the frequent writes of reports during a failover.
+
+Terms:
+
+- The *version* is a counter in the state item. Every change increments it, except for storing a
+  report or an EC2 event and removing outbox entries.
+- A *grant* assigns a floating IP to a node and increments the IP's *term*. The *move* is the EC2
+  call that then points the IP to that node.
+- A *failover request* is an operator's request to move an IP to a given node.
+- An *incarnation* identifies one run of a node's agent, and *seq* numbers the reports of that run.
+- A *challenge* begins when a node asks for an IP or loses contact with a peer.
+- A *tombstone* holds the incarnation and seq of a removed node's last report.
+- The *outbox* is a map in the state item that holds each history entry until the entry has been
+  *flushed*, that is, copied to its own item.
 """
 
 from __future__ import annotations
@@ -38,8 +53,10 @@ from eip_arbiter.ports import Committed, Conflict, StaleReport, StoreError, Unre
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-HISTORY_DAYS = 90
+HISTORY_RETENTION_DAYS = 90
+"""How long a history entry is kept before DynamoDB's time to live (TTL) deletes it."""
 MEMBER_SORT_KEY = "member"
+"""The sort key of the item that empty_maps an instance to its cluster."""
 
 Item = Mapping[str, Any]
 """An item with plain Python values instead of DynamoDB's typed attributes."""
@@ -48,9 +65,13 @@ Item = Mapping[str, Any]
 class Expression:
     """A condition or a computed value in DynamoDB's expression syntax.
 
-    The operands fill the template's fields, as in `str.format`. A tuple is a document path, another
-    `Expression` is inserted as it is, and anything else is a value. boto3's `Attr` is not used
-    because it splits paths at dots, and Pacemaker resource names may contain dots.
+    boto3's `Attr` is not used because it splits paths at dots, and Pacemaker resource names may
+    contain dots.
+
+    Attributes:
+        template: The expression, with `str.format` fields for the operands.
+        operands: The contents of those fields. A tuple is a document path, another `Expression` is
+            a subexpression, and anything else is a literal value.
     """
 
     def __init__(self, template: str, *operands: Any) -> None:
@@ -63,7 +84,8 @@ class UpdateResult(NamedTuple):
     Attributes:
         item: The item after the call, also if the condition failed. Empty if there is no item.
         is_applied: Whether the update was applied, by this attempt or by an earlier one.
-        was_retried: Whether the condition failed after an earlier attempt got no response.
+        was_retried: Whether the condition failed on one of botocore's automatic retries. In that
+            case, an earlier attempt may have been applied.
     """
 
     item: Item
@@ -72,16 +94,20 @@ class UpdateResult(NamedTuple):
 
 
 _INCREMENT_VERSION: Changes = {(key.VERSION,): Expression("{} + {}", (key.VERSION,), 1)}
+"""The change that increments the version, regardless of its current value."""
 
 
 class Table:
-    """Reads and writes plain items. Every method raises `StoreError` if DynamoDB fails."""
+    """The base class of the stores, which reads and writes items with plain Python values.
+
+    Every method raises `StoreError` if the call to DynamoDB fails.
+    """
 
     def __init__(self, client: DynamoDBClient, table_name: str) -> None:
         self._client, self._table = client, table_name
 
-    def _get(self, partition_key: str, sort_key: str) -> Item:
-        """Return an item by a consistent read, or an empty item if it does not exist."""
+    def _get_item(self, partition_key: str, sort_key: str) -> Item:
+        """Read an item with strong consistency. Return an empty item if it does not exist."""
         item_key = encode_item({"pk": partition_key, "sk": sort_key})
         with translate_errors():
             response = self._client.get_item(
@@ -89,8 +115,8 @@ class Table:
             )
         return decode_item(response.get("Item", {}))
 
-    def _put(self, item: Item) -> Item:
-        """Write an item unconditionally, and return the item that it replaced."""
+    def _put_item(self, item: Item) -> Item:
+        """Write an item unconditionally, and return the previous item, or an empty item."""
         with translate_errors():
             response = self._client.put_item(
                 TableName=self._table, Item=encode_item(item), ReturnValues="ALL_OLD"
@@ -98,14 +124,14 @@ class Table:
         return decode_item(response.get("Attributes", {}))
 
     def _put_if_absent(self, item: Item) -> None:
-        """Write an item unless an item with its key exists."""
+        """Write an item unless an item with the same key already exists."""
         is_absent = "attribute_not_exists(pk)"
         with translate_errors(), suppress(self._client.exceptions.ConditionalCheckFailedException):
             self._client.put_item(
                 TableName=self._table, Item=encode_item(item), ConditionExpression=is_absent
             )
 
-    def _update(
+    def _update_item(
         self,
         cluster_id: str,
         changes: Changes,
@@ -115,9 +141,9 @@ class Table:
     ) -> UpdateResult:
         """Apply changes to one of a cluster's items with one UpdateItem, if all conditions hold.
 
-        If a response is lost, botocore sends the request again, and the conditions then fail
-        against the first attempt's own result. The update counts as applied in that case if
-        `is_own_write` recognizes the item.
+        If a response is lost, botocore sends the request again. The conditions can then fail
+        because the first attempt has already changed the item. To detect that case, `is_own_write`
+        is called with the current item. If it returns True, the update counts as applied.
         """
         with translate_errors():
             try:
@@ -142,7 +168,7 @@ class DynamoDbStore(Table):
 
     def read(self, cluster_id: str) -> ClusterState | None:
         """Read a cluster's state with one consistent GetItem."""
-        item = self._get(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
+        item = self._get_item(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
         return codec.decode_state(cluster_id, item) if item else None
 
     def write(
@@ -152,7 +178,17 @@ class DynamoDbStore(Table):
         read_set: Collection[ReportVersion] = (),
         entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Write the difference between two states with one conditional UpdateItem."""
+        """Write the difference between two states, and increment the version.
+
+        Args:
+            before: The state that the caller read. Its version must still be current.
+            after: The new state.
+            read_set: The reports that the change depends on. Each must still be its node's latest.
+            entry: A history entry to add to the outbox in the same write.
+
+        Returns:
+            `Committed` with the stored state, or `Conflict` if the version or a report has changed.
+        """
         cluster_id, version = before.cluster_id, before.version + 1
         conditions = [_equals((key.VERSION,), before.version)]
         for report in read_set:
@@ -160,39 +196,57 @@ class DynamoDbStore(Table):
             conditions.append(_equals((*path, key.INCARNATION), report.incarnation))
             conditions.append(_equals((*path, key.SEQ), report.seq))
 
-        content = codec.diff_states(before, after)
-        flushed = [each.version for each in before.outbox if each not in after.outbox]
-        changes = content | _remove_entries(flushed) | {(key.VERSION,): version}
-        # The signature distinguishes this write from another writer's write of the same content.
+        state_changes = codec.diff_states(before, after)
+        flushed = [queued.version for queued in before.outbox if queued not in after.outbox]
+        changes = state_changes | _build_outbox_removals(flushed) | {(key.VERSION,): version}
+        # The signature is the set of values by which a retry recognizes this write. It is the
+        # history entry if there is one, and otherwise the new version.
         signature: Changes = {(key.VERSION,): version}
         if entry:
             if entry.version != version:
                 raise ValueError(f"history entry has version {entry.version}, expected {version}")
             record = codec.encode_outbox_entry(entry)
             signature = {(codec.OUTBOX, str(version)): record}
-            # The outbox map may not exist yet. Replacing an empty outbox loses nothing, because a
-            # write that adds an entry also raises the version.
+            # If the outbox is empty, its map may not exist yet, so the whole map is written. That
+            # cannot overwrite another writer's entry, because adding an entry changes the version.
             changes |= signature if before.outbox else {(codec.OUTBOX,): {str(version): record}}
 
         def is_own_write(item: Item) -> bool:
-            if after.table_id != before.table_id:  # A new table ID is random, which is proof.
-                return _contains(item, {(key.TABLE_ID,): after.table_id})
-            # The caller acts on a committed write, so its content must still be in effect. A write
-            # without content requires that the whole state is as the caller expects.
-            differing = codec.diff_states(codec.decode_state(cluster_id, item), after)
-            is_in_effect = differing.keys().isdisjoint(content) if content else not differing
-            return is_in_effect and _contains(item, signature)
+            """Return True if the item shows that an earlier attempt of this write succeeded."""
+            # A new table ID is random, so no other writer can have stored the same ID.
+            if after.table_id != before.table_id:
+                return _has_values(item, {(key.TABLE_ID,): after.table_id})
+            # The caller acts on a committed write, so the changed attributes must not have been
+            # overwritten since. If this write changes no attribute, the whole state must match.
+            mismatches = codec.diff_states(codec.decode_state(cluster_id, item), after)
+            is_in_effect = (
+                mismatches.keys().isdisjoint(state_changes) if state_changes else not mismatches
+            )
+            return is_in_effect and _has_values(item, signature)
 
-        item, is_applied, was_retried = self._update(cluster_id, changes, conditions, is_own_write)
+        item, is_applied, was_retried = self._update_item(
+            cluster_id, changes, conditions, is_own_write
+        )
         if is_applied:
             return Committed(codec.decode_state(cluster_id, item))
+        # If other writes have followed, they may have overwritten a successful first attempt.
         return Conflict(may_have_committed=was_retried and item.get(key.VERSION, 0) > version)
 
     def confirm_move(
         self, state: ClusterState, address: Address, flushed: Collection[int] = ()
     ) -> Committed | Conflict:
-        """Write only the fields that a move changes, so that a new failover request is kept."""
+        """Record that EC2 has moved a floating IP, unless the move was superseded in the meantime.
+
+        Only the fields that a move changes are written, so that a failover request that arrived
+        during the move is kept.
+
+        Args:
+            state: The cluster's state while the move was in progress.
+            address: The floating IP after the move.
+            flushed: The versions of the outbox entries to remove in the same write.
+        """
         path, granted = (key.ADDRESSES, address.resource), state.addresses[address.resource]
+        # The short keys must match the format of an address in the `codec` module.
         fields: Changes = {
             (*path, key.TERM): address.term,
             (*path, key.PHASE): address.phase.value,
@@ -203,82 +257,110 @@ class DynamoDbStore(Table):
         }
         if granted.throttled:
             fields[*path, "tu"] = address.throttled
+        # A move is identified by its term, its start time and its deadline. An invocation that
+        # takes over an unfinished move sets a new deadline.
         is_same_move = [
             _equals((*path, key.TERM), address.term),
             _equals((*path, key.PHASE), key.MOVING),
             _equals((*path, "ch"), granted.changed_at_ms),
             _equals((*path, "d"), granted.deadline_ms),
         ]
-        changes = fields | _remove_entries(flushed) | _INCREMENT_VERSION
-        item, is_applied, _ = self._update(
-            state.cluster_id, changes, is_same_move, lambda item: _contains(item, fields)
+        changes = fields | _build_outbox_removals(flushed) | _INCREMENT_VERSION
+        item, is_applied, _ = self._update_item(
+            state.cluster_id, changes, is_same_move, lambda item: _has_values(item, fields)
         )
         return Committed(codec.decode_state(state.cluster_id, item)) if is_applied else Conflict()
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
-        """Store a report with one UpdateItem, which is the whole cost of a heartbeat."""
+        """Store a node's report, if the node is registered and has no report that is as new.
+
+        The write returns the cluster's state, so a routine report costs only this one call.
+        `late_ms` is how long the report was in transit.
+        """
         instance_id = report.instance_id
         last_report = LastReport.from_report(report, received_at_ms, late_ms)
         record: Changes = {(key.REPORTS, instance_id): codec.encode_report(last_report)}
-        challenge = (codec.CHALLENGES, instance_id)
-        since = Expression("if_not_exists({}, {})", challenge, received_at_ms)
-        item, is_applied, _ = self._update(
+        # A challenge keeps its original start time for as long as the node's reports continue it.
+        # Any other report ends the challenge.
+        challenge_path = (codec.CHALLENGES, instance_id)
+        start_time = Expression("if_not_exists({}, {})", challenge_path, received_at_ms)
+        item, is_applied, _ = self._update_item(
             report.cluster_id,
-            record | {challenge: since if report.opens_challenge else None},
+            record | {challenge_path: start_time if report.opens_challenge else None},
             [
                 _exists(key.NODES, instance_id),
-                _is_newer(report, than=key.REPORTS),
-                _is_newer(report, than=key.TOMBSTONES),
+                _newer_report_condition(report, key.REPORTS),
+                _newer_report_condition(report, key.TOMBSTONES),
             ],
-            # The record includes the time of receipt, so a duplicate is not mistaken for a retry.
-            lambda item: _contains(item, record),
+            # The record includes the time of receipt, so a second delivery of the same report is
+            # not mistaken for a retry of this write.
+            lambda item: _has_values(item, record),
         )
         if is_applied:
             return Committed(codec.decode_state(report.cluster_id, item))
-        known = _find(item, key.REPORTS, instance_id) or _find(item, key.TOMBSTONES, instance_id)
-        if known is None or _find(item, key.NODES, instance_id) is None:
+        latest = _get_nested(item, key.REPORTS, instance_id) or _get_nested(
+            item, key.TOMBSTONES, instance_id
+        )
+        if latest is None or _get_nested(item, key.NODES, instance_id) is None:
             return Unregistered()
-        return StaleReport(known[key.INCARNATION], known[key.SEQ])
+        return StaleReport(latest[key.INCARNATION], latest[key.SEQ])
 
     def record_instance_state(
         self, instance_id: str, state: str, at_ms: int
     ) -> ClusterState | None:
-        """Store an EC2 event with two reads and a write. Events about a cluster's node are rare."""
-        pointer = self._get(key.instance_partition_key(instance_id), MEMBER_SORT_KEY)
-        before = self.read(pointer["c"]) if pointer else None
+        """Store an EC2 instance state change, such as "stopping", unless a newer one is stored.
+
+        This takes two reads and a write, which is acceptable because such events are rare.
+
+        Returns:
+            The current state of the instance's cluster, or None if the instance is not registered.
+        """
+        member_item = self._get_item(key.instance_partition_key(instance_id), MEMBER_SORT_KEY)
+        before = self.read(member_item["c"]) if member_item else None
         node = before.nodes.get(instance_id) if before else None
         if before is None or node is None:
             return None
         event = InstanceStateEvent(state, at_ms, node.report.incarnation if node.report else 0)
         path, superseded = (codec.INSTANCE_EVENTS, instance_id), list_superseded_states(state)
+        # `t` is the stored event's time and `s` is its state. Event times are whole seconds, so
+        # events of the same second are ordered by how far the shutdown has progressed.
         template = "(attribute_not_exists({0}) OR {0}.t < {1} OR ({0}.t = {1} AND {0}.s IN ({2})))"
         is_newer = Expression(template, path, at_ms, _join(", ", superseded))
-        changes: Changes = {path: codec.EC2_EVIDENCE.write(event)}
+        changes: Changes = {path: codec.INSTANCE_EVENT.encode(event)}
         conditions = [_exists(key.NODES, instance_id), is_newer]
         # An outdated event changes nothing, but the response still contains the current state.
-        item = self._update(before.cluster_id, changes, conditions).item
+        item = self._update_item(before.cluster_id, changes, conditions).item
         return codec.decode_state(before.cluster_id, item) if item else None
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
-        """Register a node with at most four writes, each of which is safe to repeat."""
-        pointer_key = {"pk": key.instance_partition_key(node.instance_id), "sk": MEMBER_SORT_KEY}
-        previous_cluster = self._put({**pointer_key, "c": cluster_id}).get("c")
-        state_key = {"pk": key.cluster_partition_key(cluster_id), "sk": key.STATE_SORT_KEY}
-        maps: Item = {name: {} for name in (*codec.NODE_MAPS, key.ADDRESSES)}
-        table_id = secrets.token_hex(4)
-        self._put_if_absent({**state_key, **maps, key.VERSION: 0, key.TABLE_ID: table_id})
+        """Add a node to a cluster or update the node, and create the state item if necessary.
 
-        add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.write(node)}
+        `addresses` are stored only if the cluster has no floating IPs yet, so that existing grants
+        are never overwritten. Each of the up to four writes is safe to repeat.
+
+        Returns:
+            The ID of the cluster in which the instance was last registered, or None.
+        """
+        member_key = {"pk": key.instance_partition_key(node.instance_id), "sk": MEMBER_SORT_KEY}
+        previous_cluster = self._put_item({**member_key, "c": cluster_id}).get("c")
+        state_key = {"pk": key.cluster_partition_key(cluster_id), "sk": key.STATE_SORT_KEY}
+        empty_maps: Item = {name: {} for name in (*codec.NODE_MAPS, key.ADDRESSES)}
+        # The random ID lets nodes detect that the item was recreated and its terms have restarted.
+        table_id = secrets.token_hex(4)
+        self._put_if_absent({**state_key, **empty_maps, key.VERSION: 0, key.TABLE_ID: table_id})
+
+        add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.encode(node)}
         add_all = add_node | codec.encode_addresses(addresses)
         has_no_addresses = [_exists("pk"), Expression("size({}) = {}", (key.ADDRESSES,), 0)]
-        if not (addresses and self._update(cluster_id, add_all, has_no_addresses).is_applied):
-            self._update(cluster_id, add_node, [_exists("pk")])
+        if not (addresses and self._update_item(cluster_id, add_all, has_no_addresses).is_applied):
+            self._update_item(cluster_id, add_node, [_exists("pk")])
         return previous_cluster if isinstance(previous_cluster, str) else None
 
     def append_history(self, entry: HistoryEntry) -> None:
-        """Write a history entry. Its key identifies the step, so a repeated write is ignored."""
+        """Write a history entry as its own item. Writing the same entry again has no effect."""
+        # The numbers are zero-padded so that the sort keys are in chronological order.
         position = f"{entry.at_ms:013d}#{entry.version:010d}"
         item = {
             "pk": key.cluster_partition_key(entry.cluster_id),
@@ -288,46 +370,58 @@ class DynamoDbStore(Table):
             "facts": entry.facts.to_json(),
             "message": entry.prefixed_message,
             "evidence": entry.evidence,
-            "ttl": entry.at_ms // 1000 + HISTORY_DAYS * 86_400,
+            "ttl": entry.at_ms // 1000 + HISTORY_RETENTION_DAYS * 86_400,
         }
         self._put_if_absent(item)
 
     def remove_from_outbox(self, cluster_id: str, flushed: Collection[int]) -> None:
-        """Remove outbox entries. The version stays, because no decision depends on the outbox."""
+        """Remove the outbox entries whose versions are in `flushed`.
+
+        The state's version is not incremented, because no decision depends on the outbox.
+        """
         has_outbox = Expression("attribute_type({}, {})", (codec.OUTBOX,), "M")
-        self._update(cluster_id, _remove_entries(flushed), [has_outbox])
+        self._update_item(cluster_id, _build_outbox_removals(flushed), [has_outbox])
 
 
-def _remove_entries(versions: Collection[int]) -> Changes:
+def _build_outbox_removals(versions: Collection[int]) -> Changes:
+    """Return the changes that remove the history entries with these versions from the outbox."""
     return {(codec.OUTBOX, str(version)): None for version in versions}
 
 
-def _is_newer(report: NodeReport, than: str) -> Expression:
-    """Return the condition that a report is newer than its node's record in the map `than`."""
-    path = (than, report.instance_id)
+def _newer_report_condition(report: NodeReport, map_key: str) -> Expression:
+    """Return the condition that a report is newer than its node's record in a state item map.
+
+    `map_key` selects the map of reports or of tombstones. Reports are ordered by incarnation and
+    then by sequence number. The condition also holds if the node has no record in the map.
+    """
+    path = (map_key, report.instance_id)
     template = "(attribute_not_exists({0}) OR {1} < {2} OR ({1} = {2} AND {3} < {4}))"
     incarnation, seq = (*path, key.INCARNATION), (*path, key.SEQ)
     return Expression(template, path, incarnation, report.incarnation, seq, report.seq)
 
 
 def _equals(path: tuple[str, ...], value: Any) -> Expression:
+    """Return the expression `path = value`, which can be a condition or an assignment."""
     return Expression("{} = {}", path, value)
 
 
 def _exists(*path: str) -> Expression:
+    """Return the condition that the item has an attribute at this document path."""
     return Expression("attribute_exists({})", path)
 
 
 def _join(separator: str, operands: Sequence[Any]) -> Expression:
+    """Return an expression that lists the operands with `separator` between them."""
     return Expression(separator.join("{}" for _ in operands), *operands)
 
 
 def _build_expressions(changes: Changes, conditions: Sequence[Expression]) -> dict[str, Any]:
-    """Return the expression parameters of an UpdateItem call."""
+    """Return the UpdateItem parameters that apply `changes` if all `conditions` hold."""
     names: dict[str, str] = {}
     values: dict[str, Any] = {}
 
     def render(operand: Any) -> str:
+        """Return an operand as expression text, and add its placeholders to `names` or `values`."""
         if isinstance(operand, Expression):
             return operand.template.format(*map(render, operand.operands))
         if isinstance(operand, tuple):
@@ -351,24 +445,25 @@ def _build_expressions(changes: Changes, conditions: Sequence[Expression]) -> di
     return {name: value for name, value in parameters.items() if value}
 
 
-def _find(item: Any, *path: str) -> Any:
+def _get_nested(item: Any, *path: str) -> Any:
     """Return the value at a document path, or None if there is none."""
     for name in path:
         item = (item or {}).get(name)
     return item
 
 
-def _contains(item: Item, changes: Changes) -> bool:
-    return all(_find(item, *path) == value for path, value in changes.items())
+def _has_values(item: Item, changes: Changes) -> bool:
+    """Return True if the item already has each value in `changes` at that value's path."""
+    return all(_get_nested(item, *path) == value for path, value in changes.items())
 
 
 @contextmanager
 def translate_errors() -> Iterator[None]:
-    """Raise `StoreError` for every error of the DynamoDB client."""
+    """Convert any botocore exception in the `with` block to `StoreError`."""
     try:
         yield
     except (ClientError, BotoCoreError) as error:
-        raise StoreError(f"DynamoDB did not answer: {type(error).__name__}: {error}") from error
+        raise StoreError(f"DynamoDB call failed: {type(error).__name__}: {error}") from error
 
 
 def encode_item(item: Item) -> dict[str, Any]:

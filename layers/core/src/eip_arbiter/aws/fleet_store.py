@@ -1,4 +1,18 @@
-"""What the watch, operators and the dashboard read: many clusters in a few calls, and history."""
+"""Reads clusters in batches from DynamoDB, and stores the results of their health checks.
+
+The operator API, the dashboard and the reconciler use this module. The *reconciler* is the function
+that checks the *fleet*, that is, all clusters of the stack, once a minute.
+
+In addition to each cluster's state and history (see the `dynamodb` module), this module uses the
+following items of the same table (partition key / sort key):
+
+- `cluster#<id>` / `watch`: The *check item*. It holds the result of the cluster's last check as a
+  JSON document, and the cluster's silences. A *silence* suppresses alerts about one problem.
+- `watch` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
+- `watch` / `ran`: The time of the reconciler's last run.
+- `outside` / `words`: The results of the optional external *probe*, which tests whether the Elastic
+  IPs accept connections. Only the probe writes this item; `examples/probe` defines its format.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +25,7 @@ from typing import Any, TypeVar
 from eip_contract import state as key
 from eip_contract.validation import PARSE_ERRORS
 
-from eip_arbiter.aws import codec as shape
-from eip_arbiter.aws.codec import Changes, Codec, Key
+from eip_arbiter.aws.codec import Changes, Codec, Key, decode_state, strip_rule_prefix
 from eip_arbiter.aws.dynamodb import Table, decode_item, translate_errors
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.models import (
@@ -27,48 +40,66 @@ from eip_arbiter.health.models import (
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
 
-# The stored format of the per-minute check's findings: one JSON document for each cluster.
-#
-# The keys are listed here so that renaming a Python field does not change what is stored. Keys
-# marked `always` are also read by `eip-agent doctor`.
-#
-# After a rollback, the document may have been written by a newer version. The reader therefore
-# ignores unknown keys and skips entries that it cannot interpret. Skipping is safe because the next
-# check finds every current problem again; at worst, an alert is sent a second time.
+SILENCE_PREFIX = "silence "
+"""The prefix of the check item's attributes that hold silences. The problem's key follows it."""
+MAX_IDS_PER_ITEM = 4_000
+"""How many cluster IDs one item holds. An ID has up to 64 characters, and an item up to 400 KB."""
+MAX_PROBE_LAG_MS = 180_000
+"""How far a port's probe result may lag behind the newest result for the same IP. The probe tests
+all its targets once a minute, so a port that lags by three minutes is no longer a target."""
+CLUSTERS_PER_READ = 50
+"""How many clusters one BatchGetItem reads. The call takes 100 keys, and each cluster needs two."""
+SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
+"""The sort keys of the two items that are read for each cluster."""
+MAX_READ_ATTEMPTS = 3
+"""How many times an item is requested if DynamoDB keeps returning its key as unprocessed."""
+BACKOFF_BASE_SECONDS = 0.1
+"""The base of the exponential backoff between those attempts."""
 
 T = TypeVar("T")
 
+# The JSON document that stores a check's result.
+#
+# The keys are listed explicitly so that renaming a Python field does not change the stored format.
+# `eip-agent doctor` on the nodes also reads the keys that are marked `always`.
+#
+# After a rollback, the document may have been written by a newer release. The decoder therefore
+# ignores unknown keys and skips entries that it cannot interpret. Skipping is safe because the next
+# check finds every current problem again. At worst, an alert is sent a second time.
 
-def _one_of(known: Collection[str]) -> Callable[[Any], str]:
-    """Return a reader that raises `ValueError` for a value that this version does not know."""
 
-    def read(raw: Any) -> str:
-        if raw not in known:
+def _build_choice_decoder(choices: Collection[str]) -> Callable[[Any], str]:
+    """Return a decoder that accepts only `choices` and raises `ValueError` for other values."""
+
+    def decode(raw: Any) -> str:
+        if raw not in choices:
             raise ValueError(f"unknown value: {raw!r}")
         return str(raw)
 
-    return read
+    return decode
 
 
-def _entries(name: str, codec: Codec[T]) -> Key:
-    """Return the key of a map of records; reading it skips the records that are unreadable."""
+def _build_map_key(stored_key: str, codec: Codec[T]) -> Key:
+    """Return the `Key` for a map whose values use `codec`. Decoding skips unreadable values."""
 
-    def read(raw: Mapping[str, Any]) -> dict[str, T]:
-        entries = {}
-        for entry_name, entry in raw.items():
+    def decode(records: Mapping[str, Any]) -> dict[str, T]:
+        values = {}
+        for name, record in records.items():
             with suppress(*PARSE_ERRORS):
-                entries[entry_name] = codec.read(entry)
-        return entries
+                values[name] = codec.decode(record)
+        return values
 
-    return Key(name, read, lambda values: {k: codec.write(v) for k, v in values.items()})
+    return Key(
+        stored_key, decode, lambda values: {name: codec.encode(values[name]) for name in values}
+    )
 
 
 _PROBLEM = Codec(
     Problem,
     cluster="cluster",
     subject="subject",
-    kind=Key("kind", _one_of(RUNBOOK_SECTIONS)),
-    severity=Key("severity", _one_of(SEVERITIES), always=True),
+    kind=Key("kind", _build_choice_decoder(RUNBOOK_SECTIONS)),
+    severity=Key("severity", _build_choice_decoder(SEVERITIES), always=True),
     message=Key("message", always=True),
     details=Key("details", always=True),
     remediation="remediation",
@@ -81,9 +112,9 @@ _PROBLEM = Codec(
 )
 _ALERT_STATE = Codec(
     AlertState,
-    problem=Key("problem", _PROBLEM.read, _PROBLEM.write, always=True),
+    problem=Key("problem", _PROBLEM.decode, _PROBLEM.encode, always=True),
     count="count",
-    notified_severity=Key("notified_severity", _one_of(("", *SEVERITIES))),
+    notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
     notified_at_ms="notified_at_ms",
     cleared_at_ms=Key("cleared_at_ms", always=True),
 )
@@ -97,144 +128,163 @@ _EC2_FINDINGS = Codec(
 )
 _CHECK_RESULT = Codec(
     CheckResult,
-    ec2=_entries("ec2", _EC2_FINDINGS),
+    ec2=_build_map_key("ec2", _EC2_FINDINGS),
     tag_errors="tag_errors",
-    alerts=_entries("alerts", _ALERT_STATE),
+    alerts=_build_map_key("alerts", _ALERT_STATE),
 )
 
 
-def write_findings(result: CheckResult) -> str:
-    """Return the JSON document for a check's result, without the silences that operators set."""
-    return json.dumps(_CHECK_RESULT.write(result), separators=(",", ":"))
+def encode_check_result(result: CheckResult) -> str:
+    """Return the JSON document for a check's result. Silences are stored separately."""
+    return json.dumps(_CHECK_RESULT.encode(result), separators=(",", ":"))
 
 
-def read_findings(document: str, silences: Mapping[str, int]) -> CheckResult:
-    """Return the result of the last check; an unreadable document counts as no findings."""
+def decode_check_result(document: str, silences: Mapping[str, int]) -> CheckResult:
+    """Build a check's result from its JSON document and the cluster's silences.
+
+    If the document is unreadable, the result contains only the silences.
+    """
     try:
-        return _CHECK_RESULT.read(json.loads(document), silences=silences)
+        return _CHECK_RESULT.decode(json.loads(document), silences=silences)
     except PARSE_ERRORS:
         return CheckResult(silences=silences)
 
 
-# What the watch remembers, in the state's table: `cluster#<id>`/`watch` and `watch`/`clusters`.
-#
-# `outside`/`words` is written by the probe alone (`examples/probe`), which says how.
-
-SILENCE = "silence "
-IDS_PER_ITEM = 4_000
-"""An id has 64 characters at the most, and an item 400 KB."""
-PROBED_MS = 180_000
-"""The probe looks at all of its targets once a minute."""
-CLUSTERS_PER_READ = 50
-"""DynamoDB takes 100 keys a call, and two items of each cluster are read."""
-TRIES, PAUSE_SECONDS = 3, 0.1
-SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
-
-
 class DynamoDbFleetStore(Table):
-    """Reads many clusters at a time, and stores the reconciler's findings and the silences.
+    """Reads many clusters at a time, and stores the reconciler's results and the silences.
 
     Each attribute has a single writer, the reconciler or an operator, so no write is conditional.
+    All methods except `read_clusters` raise `StoreError` if a call to DynamoDB fails.
     """
 
     def list_cluster_ids(self) -> frozenset[str]:
-        """One GetItem, and one more for each `IDS_PER_ITEM` ids."""
-        head = self._get("watch", "clusters")
-        ids = list(head.get("ids", ()))
-        for number in range(1, head.get("items", 1)):
-            ids += self._get("watch", f"clusters-{number}").get("ids", ())
+        """Return the IDs of all known clusters, with one GetItem for each page of IDs."""
+        first_page = self._get_item("watch", "clusters")
+        ids = list(first_page.get("ids", ()))
+        # The first page's "items" attribute is the total number of pages.
+        for number in range(1, first_page.get("items", 1)):
+            ids += self._get_item("watch", f"clusters-{number}").get("ids", ())
         return frozenset(ids)
 
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
-        """As many PutItem; made only when there is a new cluster, or one less."""
+        """Replace the list of known clusters, with one PutItem for each page of IDs.
+
+        The reconciler calls this method only when a cluster was added or removed.
+        """
         ids = sorted(cluster_ids)
-        parts = [ids[at : at + IDS_PER_ITEM] for at in range(0, len(ids), IDS_PER_ITEM)] or [[]]
-        for number, part in list(enumerate(parts))[1:]:
-            self._put({"pk": "watch", "sk": f"clusters-{number}", "ids": part})
-        # The first one last: it says how many there are.
-        self._put({"pk": "watch", "sk": "clusters", "ids": parts[0], "items": len(parts)})
+        pages = [
+            ids[start : start + MAX_IDS_PER_ITEM] for start in range(0, len(ids), MAX_IDS_PER_ITEM)
+        ] or [[]]
+        for number, page in list(enumerate(pages))[1:]:
+            self._put_item({"pk": "watch", "sk": f"clusters-{number}", "ids": page})
+        # The first page holds the page count, so it is written after the other pages exist.
+        self._put_item({"pk": "watch", "sk": "clusters", "ids": pages[0], "items": len(pages)})
 
     def read_last_check(self, cluster_id: str) -> CheckResult:
-        """One GetItem."""
-        return to_seen(self._get(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY))
+        """Return the stored result of a cluster's last check, including the cluster's silences."""
+        return _decode_check_item(
+            self._get_item(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY)
+        )
 
-    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
-        """One UpdateItem; made while there is a problem, and when one is forgotten."""
-        self._set(cluster_id, {key.FINDINGS: write_findings(seen)})
+    def save_check(self, cluster_id: str, result: CheckResult) -> None:
+        """Store the result of a cluster's check, leaving the silences unchanged.
+
+        The reconciler calls this method only if the cluster has a problem or the result changed.
+        """
+        self._update_check_item(cluster_id, {key.FINDINGS: encode_check_result(result)})
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """One UpdateItem; by the keys of problems, and 0 ends a silence."""
-        self._set(cluster_id, {f"{SILENCE}{name}": at_ms for name, at_ms in until_ms.items()})
+        """Set or remove some of a cluster's silences.
+
+        `until_ms` maps a problem's key to the time when its silence ends. 0 removes the silence.
+        """
+        attributes = {f"{SILENCE_PREFIX}{problem}": end_ms for problem, end_ms in until_ms.items()}
+        self._update_check_item(cluster_id, attributes)
+
+    def _update_check_item(self, cluster_id: str, attributes: Mapping[str, Any]) -> None:
+        """Set attributes of a cluster's check item. A value of 0 or "" removes the attribute."""
+        changes: Changes = {(name,): value or None for name, value in attributes.items()}
+        self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
     def record_run(self, at_ms: int) -> int:
-        """One PutItem."""
-        return int(self._put({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
-
-    def _set(self, cluster_id: str, values: Mapping[str, Any]) -> None:
-        """Set attributes of the reconciler's item, and remove those whose value is empty."""
-        changes: Changes = {(name,): value or None for name, value in values.items()}
-        self._update(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
+        """Store the time of this reconciler run, and return the time of the previous run, or 0."""
+        return int(self._put_item({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """One GetItem. Of several ports of an address, one that does not answer speaks for all.
+        """Return the external probe's latest result for each public IP.
 
-        A port of which nothing is said any more was taken out of the probe's targets. What cannot
-        be read is as if nobody had looked: neither the watch nor the page may fail by it.
+        If the probe tests several ports of an IP, a failure on any port counts as a failure of the
+        IP. Ports that the probe has stopped testing are ignored. Malformed data is treated as
+        missing, because it must not make the reconciler or the dashboard fail.
         """
         try:
-            item = self._get("outside", "words")
+            item = self._get_item("outside", "words")
         except ValueError:
             return {}
-        ports: dict[str, list[ProbeResult]] = {}
-        for name in item:
-            target, _, what = name.rpartition(" ")
-            if what == "looked" and (word := _word(item, target)):
-                ports.setdefault(target.rpartition(":")[0], []).append(word)
-        found = {}
-        for public_ip, words in ports.items():
-            newest = max(word.at_ms for word in words)
-            asked = [word for word in words if newest - word.at_ms < PROBED_MS]
-            found[public_ip] = max(asked, key=lambda word: bool(word.error))
-        return found
+        results_by_ip: dict[str, list[ProbeResult]] = {}
+        for attribute in item:
+            # Attributes are named "<ip>:<port> <field>". Every target has the field "looked".
+            target, _, field = attribute.rpartition(" ")
+            if field == "looked" and (result := _decode_probe_result(item, target)):
+                results_by_ip.setdefault(target.rpartition(":")[0], []).append(result)
+        worst_by_ip = {}
+        for public_ip, results in results_by_ip.items():
+            newest_ms = max(result.at_ms for result in results)
+            current = [result for result in results if newest_ms - result.at_ms < MAX_PROBE_LAG_MS]
+            worst_by_ip[public_ip] = max(current, key=lambda result: bool(result.error))
+        return worst_by_ip
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
-        """One BatchGetItem for each `CLUSTERS_PER_READ` clusters, and none before it is needed."""
-        for begin in range(0, len(cluster_ids), CLUSTERS_PER_READ):
-            yield from self._together(cluster_ids[begin : begin + CLUSTERS_PER_READ])
+        """Yield the state and last check of each cluster, in the order of `cluster_ids`.
 
-    def _together(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
-        """Reads consistently. What DynamoDB leaves out is asked for again, `TRIES` times in all."""
-        items: dict[str, Any] = {key.cluster_partition_key(each): {} for each in cluster_ids}
-        wanted: Any = [{"pk": {"S": pk}, "sk": {"S": sk}} for pk in items for sk in SORT_KEYS]
-        why = f"DynamoDB left it out {TRIES} times: the table is throttled"
-        for attempt in range(TRIES):
+        Each batch of clusters is read only when the caller reaches it. If a cluster cannot be read,
+        its record contains the error.
+        """
+        for start in range(0, len(cluster_ids), CLUSTERS_PER_READ):
+            yield from self._read_batch(cluster_ids[start : start + CLUSTERS_PER_READ])
+
+    def _read_batch(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
+        """Read up to `CLUSTERS_PER_READ` clusters with a strongly consistent BatchGetItem.
+
+        Keys that DynamoDB returns as unprocessed are requested again after a backoff. A cluster
+        that still has an unread item at the end yields a record with an error.
+        """
+        # The items that have been read, by partition key and then by sort key.
+        items: dict[str, Any] = {key.cluster_partition_key(name): {} for name in cluster_ids}
+        pending: Any = [{"pk": {"S": pk}, "sk": {"S": sk}} for pk in items for sk in SORT_KEYS]
+        # This reason applies to any keys that remain pending, unless a call fails.
+        reason = f"DynamoDB throttled all {MAX_READ_ATTEMPTS} read attempts"
+        for attempt in range(MAX_READ_ATTEMPTS):
             if attempt:
-                time.sleep(PAUSE_SECONDS * 2**attempt)
-            request: Any = {self._table: {"Keys": wanted, "ConsistentRead": True}}
+                time.sleep(BACKOFF_BASE_SECONDS * 2**attempt)
+            request: Any = {self._table: {"Keys": pending, "ConsistentRead": True}}
             try:
                 with translate_errors():
-                    answer = self._client.batch_get_item(RequestItems=request)
+                    response = self._client.batch_get_item(RequestItems=request)
             except StoreError as error:
-                why = str(error)
+                reason = str(error)
                 break
-            for item in answer["Responses"].get(self._table, []):
+            for item in response["Responses"].get(self._table, []):
                 items[item["pk"]["S"]][item["sk"]["S"]] = item
-            wanted = answer.get("UnprocessedKeys", {}).get(self._table, {"Keys": []})["Keys"]
-            if not wanted:
+            pending = response.get("UnprocessedKeys", {}).get(self._table, {"Keys": []})["Keys"]
+            if not pending:
                 break
-        unread = {left["pk"]["S"] for left in wanted}
+        unread_partitions = {item_key["pk"]["S"] for item_key in pending}
         for cluster_id in cluster_ids:
             pk = key.cluster_partition_key(cluster_id)
             yield (
-                ClusterRecord(cluster_id, error=why)
-                if pk in unread
-                else _read(cluster_id, items[pk])
+                ClusterRecord(cluster_id, error=reason)
+                if pk in unread_partitions
+                else _decode_cluster(cluster_id, items[pk])
             )
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        """One Query; its cost grows with `limit` alone."""
+        """Return up to `limit` of a cluster's most recent history entries, newest first.
+
+        The cost of the query depends only on `limit`, not on the length of the history.
+        """
         with translate_errors():
-            answer = self._client.query(
+            response = self._client.query(
                 TableName=self._table,
                 KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
                 ExpressionAttributeValues={
@@ -243,29 +293,58 @@ class DynamoDbFleetStore(Table):
                 },
                 ScanIndexForward=False,
                 Limit=limit,
-                ConsistentRead=True,  # an order's end is looked for right after it was written
+                # The outcome of an operator's failover request is read right after it is written.
+                ConsistentRead=True,
             )
-        return tuple(_line(cluster_id, decode_item(item)) for item in answer["Items"])
+        return tuple(_decode_history(cluster_id, decode_item(item)) for item in response["Items"])
 
 
-def to_seen(item: Mapping[str, Any]) -> CheckResult:
-    """What a look found, from its plain item; nothing from an empty one."""
-    silences = {n.removeprefix(SILENCE): at for n, at in item.items() if n.startswith(SILENCE)}
-    return read_findings(item.get(key.FINDINGS, "{}"), silences)
+def _decode_cluster(cluster_id: str, items: Mapping[str, Any]) -> ClusterRecord:
+    """Build a cluster's record from its DynamoDB items, which `items` holds by sort key.
+
+    If the state item is missing or an item is malformed, the record contains the error.
+    """
+    state_item = items.get(key.STATE_SORT_KEY)
+    if state_item is None:
+        return ClusterRecord(cluster_id, error="the cluster is not in the table", is_missing=True)
+    try:
+        state = decode_state(cluster_id, decode_item(state_item))
+        return ClusterRecord(
+            cluster_id, state, _decode_check_item(decode_item(items.get(key.CHECK_SORT_KEY, {})))
+        )
+    except Exception as error:  # noqa: BLE001 - one malformed item must not hide other clusters
+        return ClusterRecord(
+            cluster_id, error=f"the stored data is malformed: {type(error).__name__}: {error}"
+        )
 
 
-def _word(item: Mapping[str, Any], target: str) -> ProbeResult | None:
-    """What the item says of a target, None if that is not what the probe writes."""
-    why = item.get(f"{target} details", "")
+def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
+    """Build a check's result from a cluster's check item. An empty item gives an empty result."""
+    silences = {
+        name.removeprefix(SILENCE_PREFIX): until_ms
+        for name, until_ms in item.items()
+        if name.startswith(SILENCE_PREFIX)
+    }
+    return decode_check_result(item.get(key.FINDINGS, "{}"), silences)
+
+
+def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | None:
+    """Return the probe's result for one "<ip>:<port>" target, or None if the result is malformed.
+
+    The probe stores these fields for each target: "looked" is the time of the last test, "details"
+    is the error if that test failed, and "up" or "down" is the time when that status began.
+    """
+    error = item.get(f"{target} details", "")
     at_ms = item[f"{target} looked"]
-    since_ms = item.get(f"{target} {'down' if why else 'up'}", at_ms)
-    fits = isinstance(why, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
-    return ProbeResult(at_ms, since_ms, why) if fits else None
+    since_ms = item.get(f"{target} {'down' if error else 'up'}", at_ms)
+    is_valid = isinstance(error, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
+    return ProbeResult(at_ms, since_ms, error) if is_valid else None
 
 
-def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
-    """As the store's `append_history` wrote it."""
-    _, at_ms, version, resource, term, kind, *_newer = item["sk"].split("#")
+def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
+    """Build a history entry from an item that `DynamoDbStore.append_history` wrote."""
+    # A newer release may append fields to the sort key.
+    _prefix, at_ms, version, resource, term, kind, *_unknown_fields = item["sk"].split("#")
     rule = item.get("rule", "")
     return HistoryEntry(
         cluster_id=cluster_id,
@@ -274,23 +353,8 @@ def _line(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
         term=int(term),
         at_ms=int(at_ms),
         kind=kind,
-        message=shape.strip_rule_prefix(item["message"], rule),
+        message=strip_rule_prefix(item["message"], rule),
         evidence=item["evidence"],
         rule=rule,
         facts=HistoryFacts.from_json(item.get("facts", {})),
     )
-
-
-def _read(cluster_id: str, by_sort_key: Mapping[str, Any]) -> ClusterRecord:
-    item = by_sort_key.get(key.STATE_SORT_KEY)
-    if item is None:
-        return ClusterRecord(cluster_id, error="the table has no state of it", is_missing=True)
-    try:
-        snapshot = shape.decode_state(cluster_id, decode_item(item))
-        return ClusterRecord(
-            cluster_id, snapshot, to_seen(decode_item(by_sort_key.get(key.CHECK_SORT_KEY, {})))
-        )
-    except Exception as error:  # noqa: BLE001 - whatever is in the item: the others are shown
-        return ClusterRecord(
-            cluster_id, error=f"its item is broken: {type(error).__name__}: {error}"
-        )

@@ -1,9 +1,13 @@
-"""The log and the metrics, by Powertools: implements `ports.Telemetry`.
+"""Writes logs and CloudWatch metrics with Powertools for AWS Lambda.
 
-A calm heartbeat tells nothing, so that it costs nothing. Metrics of events have the cluster as
-their one dimension: a custom metric is paid by the hour in which it has data. Metrics that an alarm
-watches are the stack's, since an alarm cannot search over clusters: levels, which last as long as
-what they are about, and the few events that are over as soon as they are there.
+CloudWatch bills a custom metric for each hour in which the metric has data. To keep that cost low,
+a node's routine report produces no log entry and no metric, and there are two kinds of metrics:
+
+- Counts of events, such as failovers, have only the `Cluster` dimension. They have data only when
+  such an event occurs.
+- Metrics that an alarm monitors have only the `Stack` dimension (the CloudFormation stack), because
+  an alarm cannot search across clusters. Most are gauges, which stay raised for as long as a
+  problem lasts. The others count events that leave no lasting state for a gauge to measure.
 """
 
 from __future__ import annotations
@@ -15,52 +19,69 @@ from typing import Any
 from aws_lambda_powertools import Logger
 from aws_lambda_powertools.metrics import EphemeralMetrics, MetricUnit
 
-ALARMING = frozenset({"EventsLost"})
-"""Events that an alarm watches: they count for the stack as well."""
+ALARM_METRICS = frozenset({"EventsLost"})
+"""The event counts that an alarm monitors. They are emitted for the stack as well."""
 
-USUAL = frozenset({"duplicate"})
-"""Reasons to reject a report that no alarm counts: an urgent one comes by two ways."""
+EXPECTED_REJECTION_REASONS = frozenset({"duplicate"})
+"""The reasons for rejecting a node's report that must not trigger an alarm. Duplicates are normal,
+because nodes send urgent reports via both EventBridge and the function URL."""
 
-# A line's `location` skips Powertools (level 1) and this adapter (level 2).
 CALLER_STACK_LEVEL = 3
+"""The stack frame that a log entry's `location` field names. Level 1 is Powertools and level 2 is
+this module, so level 3 is the code that logged the entry."""
 
 
 class PowertoolsTelemetry:
-    """Structured log lines and embedded metrics: no AWS call, CloudWatch reads them off the log."""
+    """Implements `ports.Telemetry` with JSON log entries and the embedded metric format.
+
+    The class makes no AWS calls, because CloudWatch extracts the metrics from the log.
+
+    Attributes:
+        logger: The Powertools logger, to which the Lambda handlers add the invocation's context.
+    """
 
     def __init__(self, stack: str) -> None:
-        # Lambda takes a line whose timestamp is not RFC 3339 for one at INFO.
+        """Set up logging. `stack` is the name of the CloudFormation stack."""
+        # Lambda treats a log entry as INFO, regardless of its level, unless its timestamp is in
+        # RFC 3339 format.
         self.logger = Logger(service="eip-arbiter", use_rfc3339=True)
         self._stack = stack
-        # botocore tells at INFO where it found credentials, at every cold start.
+        # At INFO level, botocore would log the source of its credentials at every cold start.
         logging.getLogger("botocore").setLevel(logging.WARNING)
 
     def info(self, message: str, **fields: Any) -> None:
-        """Log one line at INFO."""
+        """Log a message with structured fields at INFO level."""
         self.logger.info(message, stacklevel=CALLER_STACK_LEVEL, **fields)
 
     def warning(self, message: str, **fields: Any) -> None:
-        """Log one line at WARNING."""
+        """Log a message with structured fields at WARNING level."""
         self.logger.warning(message, stacklevel=CALLER_STACK_LEVEL, **fields)
 
     def error(self, message: str, **fields: Any) -> None:
-        """Log one line at ERROR."""
+        """Log a message with structured fields at ERROR level."""
         self.logger.error(message, stacklevel=CALLER_STACK_LEVEL, **fields)
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
-        """One embedded metric of the cluster, and one of the stack where an alarm needs it."""
-        self._write({metric: value}, "Cluster", cluster_id)
-        if metric in ALARMING:
-            self._write({metric: value}, "Stack", self._stack)
+        """Emit a metric for a cluster, and also for the stack if an alarm monitors the metric."""
+        self._emit_metrics({metric: value}, "Cluster", cluster_id)
+        if metric in ALARM_METRICS:
+            self._emit_metrics({metric: value}, "Stack", self._stack)
 
     def gauges(self, values: Mapping[str, float]) -> None:
-        """Embedded metrics of the stack, in one line: states, so they have data all the time."""
-        self._write(values, "Stack", self._stack)
+        """Emit the current values of stack-wide gauges, by metric name, in one log entry.
+
+        Gauges have data all the time, so a gauge for each cluster would be expensive.
+        """
+        self._emit_metrics(values, "Stack", self._stack)
 
     def rejected(self, reason: str, details: str, **fields: Any) -> None:
-        """Log a rejection, and count it by reason, because its cluster name may be forged."""
-        is_usual = reason in USUAL
-        log = self.logger.info if is_usual else self.logger.warning
+        """Log that a node's report was rejected, and count the rejection.
+
+        Rejections are counted by reason instead of by cluster, because the cluster name in a
+        rejected report may be forged. Unexpected rejections also count toward the stack's alarm.
+        """
+        is_expected = reason in EXPECTED_REJECTION_REASONS
+        log = self.logger.info if is_expected else self.logger.warning
         log(
             "Report rejected",
             stacklevel=CALLER_STACK_LEVEL,
@@ -68,13 +89,17 @@ class PowertoolsTelemetry:
             details=details,
             **fields,
         )
-        self._write({"RejectedReports": 1}, "Reason", reason)
-        if not is_usual:
-            self._write({"RejectedReports": 1}, "Stack", self._stack)
+        self._emit_metrics({"RejectedReports": 1}, "Reason", reason)
+        if not is_expected:
+            self._emit_metrics({"RejectedReports": 1}, "Stack", self._stack)
 
-    def _write(self, values: Mapping[str, float], dimension: str, of: str) -> None:
+    def _emit_metrics(self, values: Mapping[str, float], dimension: str, label: str) -> None:
+        """Write one log entry that contains these metrics, with `dimension` set to `label`.
+
+        A metric whose name ends in "Time" is in milliseconds. All other metrics are counts.
+        """
         metrics = EphemeralMetrics(namespace=f"EipArbiter/{self._stack}")
-        metrics.add_dimension(name=dimension, value=of)
+        metrics.add_dimension(name=dimension, value=label)
         for name, value in values.items():
             unit = MetricUnit.Milliseconds if name.endswith("Time") else MetricUnit.Count
             metrics.add_metric(name=name, unit=unit, value=value)
