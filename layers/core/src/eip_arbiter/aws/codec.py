@@ -92,15 +92,11 @@ class Codec(Generic[T]):
         if the field needs options. Fields that are not listed are not stored in the record.
         """
         self._record_type = record_type
-        self._keys = {
-            name: Key(spec) if isinstance(spec, str) else spec for name, spec in keys.items()
-        }
-        self._defaults = {
-            field.name: field.default
-            if field.default_factory is MISSING
-            else field.default_factory()
-            for field in fields(record_type)  # type: ignore[arg-type] # T is always a dataclass
-        }
+        self._keys = {name: Key(arg) if isinstance(arg, str) else arg for name, arg in keys.items()}
+        self._defaults: dict[str, Any] = {}
+        for field in fields(record_type):  # type: ignore[arg-type] # T is always a dataclass
+            factory = field.default_factory
+            self._defaults[field.name] = field.default if factory is MISSING else factory()
 
     def encode(self, value: T) -> dict[str, Any]:
         """Return the record for `value`, omitting default values unless their key sets `always`.
@@ -142,7 +138,8 @@ def _encode_progress(progress: RequestProgress) -> list[str]:
 
     To keep the item small, the detail is stored only for a failure. It is not used otherwise.
     """
-    return [progress.id, progress.state, *([progress.detail] if progress.state == "failed" else [])]
+    values = [progress.id, progress.state]
+    return [*values, progress.detail] if progress.state == "failed" else values
 
 
 def _build_instance_map_key(name: str, record_type: type[Reply | Takeover | Vote]) -> Key:
@@ -259,23 +256,20 @@ _CLUSTER = Codec(
 
 def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
     """Build a cluster's state from its state item, with outbox and tombstones oldest first."""
-    tombstones = [
-        (instance, _TOMBSTONE.decode(raw)) for instance, raw in item.get(key.TOMBSTONES, {}).items()
-    ]
-    outbox = [
-        _decode_outbox_entry(cluster_id, int(version), record)
-        for version, record in item.get(OUTBOX, {}).items()
-    ]
+    removed = item.get(key.TOMBSTONES, {})
+    tombstones = [(instance_id, _TOMBSTONE.decode(raw)) for instance_id, raw in removed.items()]
+    # Tombstones with the same time are ordered by instance ID.
+    tombstones.sort(key=lambda pair: (pair[1].received_at_ms, pair[0]))
+    queued = item.get(OUTBOX, {})
+    outbox = [_decode_outbox_entry(cluster_id, int(version), queued[version]) for version in queued]
+    addresses = item[key.ADDRESSES]
     return _CLUSTER.decode(
         item,
         cluster_id=cluster_id,
         nodes={instance_id: _decode_node(instance_id, item) for instance_id in item[key.NODES]},
-        addresses={
-            name: _ADDRESS.decode(raw, resource=name) for name, raw in item[key.ADDRESSES].items()
-        },
+        addresses={name: _ADDRESS.decode(raw, resource=name) for name, raw in addresses.items()},
         outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
-        # Each pair is (instance ID, tombstone). The instance ID breaks ties.
-        tombstones=dict(sorted(tombstones, key=lambda pair: (pair[1].received_at_ms, pair[0]))),
+        tombstones=dict(tombstones),
     )
 
 
@@ -296,13 +290,10 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
     """Build a report from its record, in which each resource is spread over three maps."""
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
-    resources = {
-        name: replace(
-            _decode_list(ResourceState, [state, for_ms, *details.get(name, ())]),
-            reason_code=codes.get(name),
-        )
-        for name, (state, for_ms, *_unknown_fields) in record[RESOURCE_STATES].items()
-    }
+    resources = {}
+    for name, (state, for_ms, *_unknown_fields) in record[RESOURCE_STATES].items():
+        status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
+        resources[name] = replace(status, reason_code=codes.get(name))
     return _REPORT.decode(record, resources=resources)
 
 
@@ -385,18 +376,17 @@ def _encode_details(status: ResourceState) -> list[Any]:
 def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
     """Return the attributes of the state item that the agent on each node reads."""
     nodes = state.nodes.values()
-    return {
+    reports = {node.instance_id: encode_report(node.report) for node in nodes if node.report}
+    item = {
         key.VERSION: state.version,
         key.TABLE_ID: state.table_id,
         key.PAUSED_UNTIL: state.paused_until_ms,
         key.NODES: {node.instance_id: NODE.encode(node) for node in nodes},
-        key.REPORTS: {
-            node.instance_id: encode_report(node.report) for node in nodes if node.report
-        },
+        key.REPORTS: reports,
         key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},
         key.TOMBSTONES: _encode_tombstones(state.tombstones),
-        **({key.VOTES: _VOTES.encode(state.votes)} if state.votes else {}),
     }
+    return (item | {key.VOTES: _VOTES.encode(state.votes)}) if state.votes else item
 
 
 def encode_state_response(state: ClusterState) -> dict[str, Any]:

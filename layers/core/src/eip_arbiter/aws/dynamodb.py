@@ -189,7 +189,8 @@ class DynamoDbStore(Table):
         Returns:
             `Committed` with the stored state, or `Conflict` if the version or a report has changed.
         """
-        cluster_id, version = before.cluster_id, before.version + 1
+        cluster_id = before.cluster_id
+        version = before.version + 1
         conditions = [_equals((key.VERSION,), before.version)]
         for report in read_set:
             path = (key.REPORTS, report.instance_id)
@@ -245,7 +246,8 @@ class DynamoDbStore(Table):
             address: The floating IP after the move.
             flushed: The versions of the outbox entries to remove in the same write.
         """
-        path, granted = (key.ADDRESSES, address.resource), state.addresses[address.resource]
+        path = (key.ADDRESSES, address.resource)
+        granted = state.addresses[address.resource]
         # The short keys must match the format of an address in the `codec` module.
         fields: Changes = {
             (*path, key.TERM): address.term,
@@ -286,23 +288,18 @@ class DynamoDbStore(Table):
         # Any other report ends the challenge.
         challenge_path = (codec.CHALLENGES, instance_id)
         start_time = Expression("if_not_exists({}, {})", challenge_path, received_at_ms)
+        changes = record | {challenge_path: start_time if report.opens_challenge else None}
+        is_newer = [_newer_report_condition(report, name) for name in (key.REPORTS, key.TOMBSTONES)]
+        conditions = [_exists(key.NODES, instance_id), *is_newer]
+        # The record includes the time of receipt, so a second delivery of the same report is not
+        # mistaken for a retry of this write.
         item, is_applied, _ = self._update_item(
-            report.cluster_id,
-            record | {challenge_path: start_time if report.opens_challenge else None},
-            [
-                _exists(key.NODES, instance_id),
-                _newer_report_condition(report, key.REPORTS),
-                _newer_report_condition(report, key.TOMBSTONES),
-            ],
-            # The record includes the time of receipt, so a second delivery of the same report is
-            # not mistaken for a retry of this write.
-            lambda item: _has_values(item, record),
+            report.cluster_id, changes, conditions, lambda item: _has_values(item, record)
         )
         if is_applied:
             return Committed(codec.decode_state(report.cluster_id, item))
-        latest = _get_nested(item, key.REPORTS, instance_id) or _get_nested(
-            item, key.TOMBSTONES, instance_id
-        )
+        last_stored = _get_nested(item, key.REPORTS, instance_id)
+        latest = last_stored or _get_nested(item, key.TOMBSTONES, instance_id)
         if latest is None or _get_nested(item, key.NODES, instance_id) is None:
             return Unregistered()
         return StaleReport(latest[key.INCARNATION], latest[key.SEQ])
@@ -323,11 +320,11 @@ class DynamoDbStore(Table):
         if before is None or node is None:
             return None
         event = InstanceStateEvent(state, at_ms, node.report.incarnation if node.report else 0)
-        path, superseded = (codec.INSTANCE_EVENTS, instance_id), list_superseded_states(state)
+        path = (codec.INSTANCE_EVENTS, instance_id)
         # `t` is the stored event's time and `s` is its state. Event times are whole seconds, so
         # events of the same second are ordered by how far the shutdown has progressed.
         template = "(attribute_not_exists({0}) OR {0}.t < {1} OR ({0}.t = {1} AND {0}.s IN ({2})))"
-        is_newer = Expression(template, path, at_ms, _join(", ", superseded))
+        is_newer = Expression(template, path, at_ms, _join(", ", list_superseded_states(state)))
         changes: Changes = {path: codec.INSTANCE_EVENT.encode(event)}
         conditions = [_exists(key.NODES, instance_id), is_newer]
         # An outdated event changes nothing, but the response still contains the current state.
@@ -354,6 +351,7 @@ class DynamoDbStore(Table):
         add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.encode(node)}
         add_all = add_node | codec.encode_addresses(addresses)
         has_no_addresses = [_exists("pk"), Expression("size({}) = {}", (key.ADDRESSES,), 0)]
+        # If the cluster already has floating IPs, or none were given, store only the node.
         if not (addresses and self._update_item(cluster_id, add_all, has_no_addresses).is_applied):
             self._update_item(cluster_id, add_node, [_exists("pk")])
         return previous_cluster if isinstance(previous_cluster, str) else None

@@ -89,9 +89,10 @@ def _build_map_key(stored_key: str, codec: Codec[T]) -> Key:
                 values[name] = codec.decode(record)
         return values
 
-    return Key(
-        stored_key, decode, lambda values: {name: codec.encode(values[name]) for name in values}
-    )
+    def encode(values: Mapping[str, T]) -> dict[str, Any]:
+        return {name: codec.encode(value) for name, value in values.items()}
+
+    return Key(stored_key, decode, encode)
 
 
 _PROBLEM = Codec(
@@ -172,19 +173,18 @@ class DynamoDbFleetStore(Table):
         The reconciler calls this method only when a cluster was added or removed.
         """
         ids = sorted(cluster_ids)
-        pages = [
-            ids[start : start + MAX_IDS_PER_ITEM] for start in range(0, len(ids), MAX_IDS_PER_ITEM)
-        ] or [[]]
-        for number, page in list(enumerate(pages))[1:]:
+        starts = range(0, len(ids), MAX_IDS_PER_ITEM)
+        # An empty list of clusters is stored as one empty page.
+        pages = [ids[start : start + MAX_IDS_PER_ITEM] for start in starts] or [[]]
+        for number, page in enumerate(pages[1:], start=1):
             self._put_item({"pk": "watch", "sk": f"clusters-{number}", "ids": page})
         # The first page holds the page count, so it is written after the other pages exist.
         self._put_item({"pk": "watch", "sk": "clusters", "ids": pages[0], "items": len(pages)})
 
     def read_last_check(self, cluster_id: str) -> CheckResult:
         """Return the stored result of a cluster's last check, including the cluster's silences."""
-        return _decode_check_item(
-            self._get_item(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY)
-        )
+        item = self._get_item(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY)
+        return _decode_check_item(item)
 
     def save_check(self, cluster_id: str, result: CheckResult) -> None:
         """Store the result of a cluster's check, leaving the silences unchanged.
@@ -272,11 +272,10 @@ class DynamoDbFleetStore(Table):
         unread_partitions = {item_key["pk"]["S"] for item_key in pending}
         for cluster_id in cluster_ids:
             pk = key.cluster_partition_key(cluster_id)
-            yield (
-                ClusterRecord(cluster_id, error=reason)
-                if pk in unread_partitions
-                else _decode_cluster(cluster_id, items[pk])
-            )
+            if pk in unread_partitions:
+                yield ClusterRecord(cluster_id, error=reason)
+            else:
+                yield _decode_cluster(cluster_id, items[pk])
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """Return up to `limit` of a cluster's most recent history entries, newest first.
@@ -309,22 +308,17 @@ def _decode_cluster(cluster_id: str, items: Mapping[str, Any]) -> ClusterRecord:
         return ClusterRecord(cluster_id, error="the cluster is not in the table", is_missing=True)
     try:
         state = decode_state(cluster_id, decode_item(state_item))
-        return ClusterRecord(
-            cluster_id, state, _decode_check_item(decode_item(items.get(key.CHECK_SORT_KEY, {})))
-        )
+        last_check = _decode_check_item(decode_item(items.get(key.CHECK_SORT_KEY, {})))
     except Exception as error:  # noqa: BLE001 - one malformed item must not hide other clusters
-        return ClusterRecord(
-            cluster_id, error=f"the stored data is malformed: {type(error).__name__}: {error}"
-        )
+        reason = f"the stored data is malformed: {type(error).__name__}: {error}"
+        return ClusterRecord(cluster_id, error=reason)
+    return ClusterRecord(cluster_id, state, last_check)
 
 
 def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
     """Build a check's result from a cluster's check item. An empty item gives an empty result."""
-    silences = {
-        name.removeprefix(SILENCE_PREFIX): until_ms
-        for name, until_ms in item.items()
-        if name.startswith(SILENCE_PREFIX)
-    }
+    names = [name for name in item if name.startswith(SILENCE_PREFIX)]
+    silences = {name.removeprefix(SILENCE_PREFIX): item[name] for name in names}
     return decode_check_result(item.get(key.FINDINGS, "{}"), silences)
 
 

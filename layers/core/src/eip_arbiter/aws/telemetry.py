@@ -82,13 +82,8 @@ class PowertoolsTelemetry:
         """
         is_expected = reason in EXPECTED_REJECTION_REASONS
         log = self.logger.info if is_expected else self.logger.warning
-        log(
-            "Report rejected",
-            stacklevel=CALLER_STACK_LEVEL,
-            reason=reason,
-            details=details,
-            **fields,
-        )
+        fields = {"reason": reason, "details": details, **fields}
+        log("Report rejected", stacklevel=CALLER_STACK_LEVEL, **fields)
         self._emit_metrics({"RejectedReports": 1}, "Reason", reason)
         if not is_expected:
             self._emit_metrics({"RejectedReports": 1}, "Stack", self._stack)
