@@ -1,4 +1,7 @@
-"""Puts the agent's single file into the wheel and the sdist. All else is in pyproject.toml."""
+"""Build hooks that add the node agent's installer to the wheel and the source distribution.
+
+`eip-arbiter join` copies this installer to the nodes. All package metadata is in pyproject.toml.
+"""
 
 from __future__ import annotations
 
@@ -9,42 +12,48 @@ from setuptools import setup
 from setuptools.command.build_py import build_py
 from setuptools.command.sdist import sdist
 
-HERE = Path(__file__).resolve().parent
-CARRIED = "eip_arbiter_cli/eip-agent.sh"
+PROJECT_DIR = Path(__file__).resolve().parent
+INSTALLER_PATH = "eip_arbiter_cli/eip-agent.sh"
+"""The installer's path, relative to the directory that contains the package."""
 
 
-def carry(folder: Path, version: str) -> None:
-    """A release and an sdist bring the file along; a clone makes it, with Python alone."""
-    brought, build = HERE / "src" / CARRIED, HERE.parent / "node_agent/packaging/layout.py"
-    if brought.exists():
-        content = brought.read_bytes()
-    elif build.exists():
-        content = runpy.run_path(str(build))["single_file"](version)
+def add_installer(target_dir: Path, version: str) -> None:
+    """Write the agent's installer into the package under `target_dir`.
+
+    A release and a source distribution already contain the installer. In a Git checkout, this
+    function builds the installer from the agent's sources, which requires only Python.
+    """
+    prebuilt = PROJECT_DIR / "src" / INSTALLER_PATH
+    build_script = PROJECT_DIR.parent / "node_agent/packaging/layout.py"
+    if prebuilt.exists():
+        content = prebuilt.read_bytes()
+    elif build_script.exists():
+        content = runpy.run_path(str(build_script))["single_file"](version)
     else:
         raise SystemExit(
-            "The folder node_agent is not next to cli. Install from a whole checkout, with pip 21.3"
-            " or newer (an older one copies cli away): pip install --upgrade pip"
+            "Cannot find the node_agent directory next to cli. Install from a complete checkout "
+            "with pip 21.3 or newer (older versions copy only cli). Run: pip install --upgrade pip"
         )
-    (folder / CARRIED).parent.mkdir(parents=True, exist_ok=True)
-    (folder / CARRIED).write_bytes(content)
+    (target_dir / INSTALLER_PATH).parent.mkdir(parents=True, exist_ok=True)
+    (target_dir / INSTALLER_PATH).write_bytes(content)
 
 
-class Wheel(build_py):
-    """Builds the modules, and the agent."""
+class BuildWithInstaller(build_py):
+    """The setuptools command that collects the files of the wheel."""
 
     def run(self) -> None:
-        """See the class."""
+        """Build the Python modules, then add the agent's installer."""
         super().run()
-        carry(Path(self.build_lib), self.distribution.get_version())
+        add_installer(Path(self.build_lib), self.distribution.get_version())
 
 
-class Source(sdist):
-    """Packs the sources, and the agent."""
+class SdistWithInstaller(sdist):
+    """The setuptools command that creates the source distribution."""
 
     def make_release_tree(self, base_dir: str, files: list[str]) -> None:
-        """See the class."""
+        """Copy the source files to `base_dir`, then add the agent's installer."""
         super().make_release_tree(base_dir, files)
-        carry(Path(base_dir, "src"), self.distribution.get_version())
+        add_installer(Path(base_dir, "src"), self.distribution.get_version())
 
 
-setup(cmdclass={"build_py": Wheel, "sdist": Source})
+setup(cmdclass={"build_py": BuildWithInstaller, "sdist": SdistWithInstaller})

@@ -110,7 +110,7 @@ def as_rhel(machine: Throwaway, tmp_path: Path) -> None:
 def test_it_installs_and_starts_the_agent_and_a_repeat_changes_nothing(machine: Throwaway) -> None:
     machine.boot_systemd()
     fake(machine, "/usr/bin/restorecon", 'echo "$@" > /run/labeled')
-    said = done(machine, installer.installer(WEB))
+    said = done(machine, installer.build_installer(WEB))
     assert said.splitlines()[-1].endswith("runs the service: eip-agent setup")
     assert machine.asked_of_systemd()[-2:] == ["enable eip-agent.service", RESTART]
     assert "/usr/lib/ocf/resource.d/eip-arbiter/eip" in machine.path("/run/labeled").read_text()
@@ -119,41 +119,41 @@ def test_it_installs_and_starts_the_agent_and_a_repeat_changes_nothing(machine: 
     assert machine.run("id", "-Gn", "eip-agent").stdout.split() == ["eip-agent", "haclient"]
     assert "eip-agent" in machine.run("zcat", "/usr/share/man/man8/eip-agent.8.gz").stdout
     before = stamps(machine)
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     assert stamps(machine) == before
     assert RESTART not in machine.asked_of_systemd()
 
 
 def test_equal_settings_give_equal_bytes() -> None:
-    assert installer.installer(WEB) == installer.installer(dict(reversed(WEB.items())))
+    assert installer.build_installer(WEB) == installer.build_installer(dict(reversed(WEB.items())))
 
 
 def test_without_systemd_it_says_what_to_start(machine: Throwaway) -> None:
-    assert "eip-agent run" in done(machine, installer.installer(WEB))
+    assert "eip-agent run" in done(machine, installer.build_installer(WEB))
 
 
 def test_without_settings_it_enables_nothing(machine: Throwaway) -> None:
     machine.boot_systemd()
-    assert "systemctl enable --now eip-agent" in done(machine, installer.installer({}))
+    assert "systemctl enable --now eip-agent" in done(machine, installer.build_installer({}))
     assert machine.asked_of_systemd() == ["daemon-reload", f"try-{RESTART}"]
     assert "cluster_id =\n" in machine.path(CONFIG).read_text()
 
 
 def test_it_finds_a_python_of_another_name_or_says_which_to_install(machine: Throwaway) -> None:
     fake(machine, "/usr/bin/python3", "exit 1")
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     machine.run("sh", "-c", "rm /usr/bin/python3.*")
-    assert "RHEL 8: python39" in refused(machine, installer.installer(WEB))
+    assert "RHEL 8: python39" in refused(machine, installer.build_installer(WEB))
 
 
 def test_the_operators_lines_stay(machine: Throwaway) -> None:
     machine.boot_systemd()
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     mine = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; why\nreport_seconds = 7\n{}"
     machine.path(CONFIG).write_text(mine.format("resources = a\n  b", "bus = old"))
     machine.run("sh", "-c", f"chgrp haclient {CONFIG}; chmod 640 {CONFIG}")
     machine.asked_of_systemd()
-    done(machine, installer.installer({**WEB, "resources": "eip"}))
+    done(machine, installer.build_installer({**WEB, "resources": "eip"}))
     assert machine.path(CONFIG).read_text() == mine.format("resources = eip", "bus = bus")
     assert machine.run("stat", "-c", "%G %a", CONFIG).stdout == "haclient 640\n"
     assert RESTART in machine.asked_of_systemd()
@@ -167,21 +167,21 @@ def test_a_wrong_or_hostile_setting_changes_nothing(machine: Throwaway) -> None:
         ({"colour": "red"}, "no such setting"),
         ({"table": ""}, "table: needed"),
     ):
-        assert why in refused(machine, installer.installer({**WEB, **wrong}))
+        assert why in refused(machine, installer.build_installer({**WEB, **wrong}))
 
 
 def test_a_node_of_another_arbiter_is_taken_only_once_it_has_left(machine: Throwaway) -> None:
     machine.boot_systemd()
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     for name in ("cluster_id", "table"):
-        why = refused(machine, installer.installer({**WEB, name: "other"}))
+        why = refused(machine, installer.build_installer({**WEB, name: "other"}))
         assert f"has {name} {WEB[name]}, not other" in why
     fake(machine, "/usr/bin/systemctl", "echo disabled")
-    assert "table -> other" in done(machine, installer.installer({**WEB, "table": "other"}))
+    assert "table -> other" in done(machine, installer.build_installer({**WEB, "table": "other"}))
 
 
 def test_a_downgrade_has_to_be_asked_for(machine: Throwaway, older: bytes) -> None:
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     assert f"has {__version__}, which is newer than 0.1.0" in refused(machine, older)
     done(machine, older, "--downgrade")
     assert agent(machine).keys() >= set(GONE)
@@ -191,7 +191,7 @@ def test_an_update_that_is_killed_leaves_a_whole_version_and_is_finished_later(
     machine: Throwaway, older: bytes
 ) -> None:
     machine.boot_systemd()
-    update = installer.installer(WEB)
+    update = installer.build_installer(WEB)
     done(machine, update)
     new = agent(machine)
     machine.path("/run/update").write_bytes(update)
@@ -285,7 +285,7 @@ def test_without_a_package_of_its_own_it_leaves_an_installed_one_alone(
 
 def test_it_has_the_files_of_the_packages(built: Built) -> None:
     listed = subprocess.run(["rpm", "-qpl", built.rpm], capture_output=True, text=True, check=True)
-    names = zipfile.ZipFile(io.BytesIO(installer.installer({}))).namelist()
+    names = zipfile.ZipFile(io.BytesIO(installer.build_installer({}))).namelist()
     carries = {name.removeprefix("tree") for name in names if name.startswith("tree/")}
     assert carries - set(listed.stdout.split()) == {UNINSTALL}
 
@@ -294,7 +294,7 @@ def test_uninstall_refuses_while_the_resource_runs_and_leaves_the_settings(
     machine: Throwaway,
 ) -> None:
     machine.boot_systemd()
-    done(machine, installer.installer(WEB))
+    done(machine, installer.build_installer(WEB))
     before = agent(machine)
     mark = machine.path("/run/resource-agents/eip-arbiter-eip.state")
     mark.parent.mkdir()

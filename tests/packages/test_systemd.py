@@ -68,7 +68,7 @@ def machine(
     facts = folder / "facts.json"
     facts.write_text(json.dumps(FACTS))
     plain = folder / "plain.sh"
-    plain.write_bytes(installer.installer({}))
+    plain.write_bytes(installer.build_installer({}))
     given = [built.deb, newer.deb, newer.single, plain, facts, ROOT / "lab/embedded/imds.py"]
     with Booted(folder / "box", given, with_agent(built.deb)) as made:
         yield made

@@ -1,7 +1,8 @@
-"""The operator's command `eip-arbiter`: a thin client of the control plane's API function.
+"""The `eip-arbiter` command-line interface, a thin client of the control plane's API function.
 
-Nothing is decided here. Each command sends one request and shows the answer; the arbiter checks
-every request itself.
+The CLI makes no failover decisions. Its commands send requests to the API function, which
+validates every request, and print the responses. Only `join` and `leave` also change AWS resources
+directly.
 """
 
 __version__ = "0.3.0"

@@ -1,4 +1,4 @@
-"""`eip-arbiter`: the command line's beginning and end."""
+"""The entry point of `eip-arbiter`, which turns errors into messages and exit codes."""
 
 from __future__ import annotations
 
@@ -7,36 +7,37 @@ import sys
 
 import click
 
-from eip_arbiter_cli.client import CommandError, Exit
+from eip_arbiter_cli.client import CommandError, ExitCode
 from eip_arbiter_cli.commands import cli
 from eip_arbiter_cli.options import Context
 
 
-def _tell_program(outcome: str, sentence: str) -> None:
-    """The error for a program; the command line may not have been read to its end."""
+def _print_json_error(outcome: str, message: str) -> None:
+    """Print the error as JSON on stdout if the user passed --json."""
+    # Check sys.argv, because a usage error can stop Click before it has parsed --json.
     if "--json" in sys.argv:
-        click.echo(json.dumps({"outcome": outcome, "message": sentence}, indent=2))
+        click.echo(json.dumps({"outcome": outcome, "message": message}, indent=2))
 
 
 def main() -> None:
-    """Runs one command; what goes wrong is one sentence on stderr and an exit status."""
+    """Run one command, print any error on stderr, and exit with the matching exit code."""
     context = Context()
     try:
-        status = cli.main(prog_name="eip-arbiter", standalone_mode=False, obj=context)
+        exit_code = cli.main(prog_name="eip-arbiter", standalone_mode=False, obj=context)
     except CommandError as error:
-        outcome = error.status.name.lower()
+        outcome = error.exit_code.name.lower()
         click.echo(f"eip-arbiter: {outcome}: {error}", err=True)
-        _tell_program(outcome, str(error))
-        status = error.status
+        _print_json_error(outcome, str(error))
+        exit_code = error.exit_code
     except click.ClickException as error:
         error.show()
-        _tell_program("usage", error.format_message())
-        status = error.exit_code
+        _print_json_error("usage", error.format_message())
+        exit_code = error.exit_code
     except (click.Abort, KeyboardInterrupt):
-        stands = f"; order {context.order} still stands, `cancel` takes it back"
-        click.echo(f"\neip-arbiter: interrupted{stands if context.order else ''}", err=True)
-        status = Exit.INTERRUPTED
-    sys.exit(int(status or 0))
+        note = f". Failover request {context.request_id} is still pending. Use `cancel` to stop it."
+        click.echo(f"\neip-arbiter: interrupted{note if context.request_id else ''}", err=True)
+        exit_code = ExitCode.INTERRUPTED
+    sys.exit(int(exit_code or 0))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,13 @@
-"""What EC2 and IAM say of a cluster. `join` and `leave` keep no other state, so both can resume."""
+"""Reads and changes a cluster's AWS resources for the `join` and `leave` commands.
+
+Both commands first plan their changes, then ask for confirmation, and then apply the changes. EC2
+tags and IAM policy attachments are their only state, so an interrupted command can be run again.
+
+The arbiter (the control plane) moves a cluster's floating IPs between its nodes, which are EC2
+instances. A floating IP is either an Elastic IP or an overlay IP. An overlay IP is a private
+address outside the VPC's range that route tables direct to one node. The node policy is the stack's
+managed IAM policy that lets the agent on each node communicate with the arbiter.
+"""
 
 from __future__ import annotations
 
@@ -11,218 +20,273 @@ from typing import Any
 import click
 from botocore.exceptions import ClientError
 
-from eip_arbiter_cli.client import CommandError, Exit, told
+from eip_arbiter_cli.client import CommandError, ExitCode, translate_aws_errors
 from eip_arbiter_cli.options import Context
 
-PREFIX = "eip-arbiter:"
-CLUSTER, STACK, RESOURCE = f"{PREFIX}cluster", f"{PREFIX}stack", f"{PREFIX}resource"
-INDEX, INTERFACE = f"{PREFIX}private-ip-index", f"{PREFIX}interface"
-ROUTES, ROUTE = f"{PREFIX}routes", f"{PREFIX}route:"
-_ALIVE = ["pending", "running", "stopping", "stopped"]
-_DENIED = ("AccessDenied", "AccessDeniedException", "UnauthorizedOperation")
-_ACTIONS = {
+TAG_PREFIX = "eip-arbiter:"
+"""The prefix of every tag key that the arbiter reads."""
+TAG_CLUSTER = f"{TAG_PREFIX}cluster"
+"""On an instance, network interface or Elastic IP: the name of its cluster."""
+TAG_STACK = f"{TAG_PREFIX}stack"
+"""On an Elastic IP: the name of the stack that manages the address."""
+TAG_RESOURCE = f"{TAG_PREFIX}resource"
+"""On an Elastic IP: the ID of its Pacemaker resource."""
+TAG_PRIVATE_IP_INDEX = f"{TAG_PREFIX}private-ip-index"
+"""On an Elastic IP: the position in `list_private_ips` of the private IP to associate it with."""
+TAG_INTERFACE = f"{TAG_PREFIX}interface"
+"""On an instance: the network interface for floating IPs, if it is not the primary interface."""
+TAG_ROUTES = f"{TAG_PREFIX}routes"
+"""On a route table: permits the arbiter to change the table's routes."""
+TAG_ROUTE_PREFIX = f"{TAG_PREFIX}route:"
+"""On a route table, followed by a route destination: declares an overlay IP."""
+_EXISTING_STATES = ["pending", "running", "stopping", "stopped"]
+"""The states of an instance that is neither terminated nor shutting down."""
+_ACCESS_DENIED_CODES = ("AccessDenied", "AccessDeniedException", "UnauthorizedOperation")
+"""The error codes with which AWS services report a missing permission."""
+_IAM_ACTIONS = {
     "GetBucketLifecycleConfiguration": "GetLifecycleConfiguration",
     "PutBucketLifecycleConfiguration": "PutLifecycleConfiguration",
 }
-"""Where IAM has another name than the API."""
+"""The IAM action for each API operation whose action has a different name."""
 
-Described = Mapping[str, Any]
-"""An instance, interface, address or route table, as EC2 describes it."""
-
-
-class DeniedError(CommandError):
-    """The operator lacks a permission."""
+Ec2Object = Mapping[str, Any]
+"""An instance, network interface, Elastic IP or route table from an EC2 Describe response."""
 
 
-def refused(sentence: str) -> CommandError:
-    """The error for what is found before the first change."""
-    return CommandError(sentence, Exit.REFUSED)
+class AccessDeniedError(CommandError):
+    """The user lacks an IAM permission."""
 
 
-def tags_of(thing: Described) -> dict[str, str]:
-    """Its tags by key."""
-    return {tag["Key"]: tag["Value"] for tag in thing.get("Tags", thing.get("TagSet", []))}
+class PreconditionError(CommandError):
+    """A check found a problem that prevents the command from making its changes."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, ExitCode.REFUSED)
 
 
-def named(instance: Described) -> str:
-    """An instance in a sentence."""
-    name = "".join(filter(str.isprintable, tags_of(instance).get("Name", "")))
+def get_tags(item: Ec2Object) -> dict[str, str]:
+    """Return the tag values of an EC2 object by key. Network interfaces list tags in `TagSet`."""
+    return {tag["Key"]: tag["Value"] for tag in item.get("Tags", item.get("TagSet", []))}
+
+
+def format_instance(instance: Ec2Object) -> str:
+    """Return the instance ID and the Name tag, if there is one, as in "i-0abc (n1)"."""
+    name = "".join(filter(str.isprintable, get_tags(instance).get("Name", "")))
     return f"{instance['InstanceId']} ({name})" if name else str(instance["InstanceId"])
 
 
-def private_ips(interface: Described) -> list[str]:
-    """In the order of the tag private-ip-index."""
-    first = interface["PrivateIpAddress"]
-    others = {each["PrivateIpAddress"] for each in interface["PrivateIpAddresses"]} - {first}
-    return [first, *sorted(others, key=ip_address)]
+def list_private_ips(interface: Ec2Object) -> list[str]:
+    """Return an interface's primary private IP, then its secondary IPs in ascending order."""
+    primary = interface["PrivateIpAddress"]
+    secondary = {item["PrivateIpAddress"] for item in interface["PrivateIpAddresses"]} - {primary}
+    return [primary, *sorted(secondary, key=ip_address)]
 
 
-def declared(table: Described) -> dict[str, dict[str, str]]:
-    """By destination, the options of a table's overlay addresses, and their `cluster`."""
-    found = {}
-    for key, value in tags_of(table).items():
-        if key.startswith(ROUTE) and value.split():
+def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
+    """Return the settings of each overlay IP that a route table's tags declare, by destination.
+
+    For example, the tag `eip-arbiter:route:10.99.0.10/32` with the value "web resource=vip" yields
+    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}.
+    """
+    overlay_ips = {}
+    for key, value in get_tags(table).items():
+        if key.startswith(TAG_ROUTE_PREFIX) and value.split():
             cluster, *options = value.split()
-            pairs = dict(option.partition("=")[::2] for option in options)
-            found[key.removeprefix(ROUTE)] = {"cluster": cluster, **pairs}
-    return found
+            settings = dict(option.partition("=")[::2] for option in options)
+            overlay_ips[key.removeprefix(TAG_ROUTE_PREFIX)] = {"cluster": cluster, **settings}
+    return overlay_ips
 
 
 @dataclass
 class Account:
-    """The account of the stack, and the changes that are planned in it."""
+    """The AWS account that contains the stack, and the changes that are planned for one cluster.
+
+    Attributes:
+        context: The state of this CLI invocation.
+        cluster: The name of the cluster.
+        changes: The planned changes in order, each as a description and a function that applies it.
+        control_plane: The client for the stack.
+        node_policy_arn: The ARN of the stack's node policy.
+    """
 
     context: Context
     cluster: str
     changes: list[tuple[str, Callable[[], Any]]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.policy = self.context.plane.outputs["NodePolicyArn"]
-        self._client = cache(self.context.plane.client)
+        self.control_plane = self.context.control_plane
+        self.node_policy_arn = self.control_plane.outputs["NodePolicyArn"]
+        self._get_client = cache(self.control_plane.create_client)
 
     def call(
-        self, service: str, operation: str, *, unless: str = "", empty_if: str = "", **asked: Any
+        self, service: str, operation: str, *, none_if: str = "", empty_if: str = "", **params: Any
     ) -> Any:
-        """Call AWS and return the response, with all pages merged.
+        """Call a boto3 operation with `params` and return the response, with all pages merged.
 
-        The result is None for the error code `unless`, and {} for the error code `empty_if`.
+        Return None if AWS responds with the error code `none_if`, and {} for the code `empty_if`.
 
         Raises:
-            CommandError: AWS refuses, or does not answer.
+            AccessDeniedError: The user lacks the permission for the operation.
+            CommandError: AWS returned another error or did not respond.
         """
-        client = told(lambda: self._client(service))
-
-        def once() -> Any:
+        with translate_aws_errors():
+            client = self._get_client(service)
             try:
                 if client.can_paginate(operation):
-                    return client.get_paginator(operation).paginate(**asked).build_full_result()
-                return getattr(client, operation)(**asked)
+                    return client.get_paginator(operation).paginate(**params).build_full_result()
+                return getattr(client, operation)(**params)
             except ClientError as error:
-                code, name = error.response["Error"]["Code"], error.operation_name
-                if code == unless:
+                code = error.response["Error"]["Code"]
+                if code == none_if:
                     return None
                 if code == empty_if:
                     return {}
-                if code not in _DENIED:
+                if code not in _ACCESS_DENIED_CODES:
                     raise
-                lacks = f"you lack the permission {service}:{_ACTIONS.get(name, name)}"
-                raise DeniedError(lacks, Exit.UNREACHABLE) from error
+                action = _IAM_ACTIONS.get(error.operation_name, error.operation_name)
+                message = f"Missing permission {service}:{action}"
+                raise AccessDeniedError(message, ExitCode.UNREACHABLE) from error
 
-        return told(once)
+    def describe(self, kind: str, key: str, filters: Mapping[str, Sequence[str]]) -> list[Any]:
+        """Call EC2's `describe_<kind>` and return the list under `key` in the response.
 
-    def described(self, operation: str, key: str, by: Mapping[str, Sequence[str]]) -> list[Any]:
-        """What EC2 finds by these filters. By a filter, an unknown id is no error."""
-        filters = [{"Name": name, "Values": list(values)} for name, values in by.items()]
-        return list(self.call("ec2", f"describe_{operation}", Filters=filters).get(key, []))
+        Callers pass IDs as filters, because EC2 then ignores an unknown ID instead of failing.
+        """
+        ec2_filters = [{"Name": name, "Values": list(values)} for name, values in filters.items()]
+        return list(self.call("ec2", f"describe_{kind}", Filters=ec2_filters).get(key, []))
 
-    def instances(self, by: Mapping[str, Sequence[str]]) -> list[Described]:
-        """Those that are not terminated."""
-        found = self.described("instances", "Reservations", {**by, "instance-state-name": _ALIVE})
-        return [instance for each in found for instance in each["Instances"]]
+    def find_instances(self, filters: Mapping[str, Sequence[str]]) -> list[Ec2Object]:
+        """Return the instances that match the EC2 filters and are not terminated."""
+        filters = {**filters, "instance-state-name": _EXISTING_STATES}
+        reservations = self.describe("instances", "Reservations", filters)
+        return [instance for reservation in reservations for instance in reservation["Instances"]]
 
-    def role(self, instance: Described) -> str:
-        """The name of its role; empty without one."""
+    def get_role_name(self, instance: Ec2Object) -> str:
+        """Return the name of the instance's IAM role, or "" if the instance has no role."""
         profile = instance.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
-        asked = {"InstanceProfileName": profile, "unless": "NoSuchEntity"}
-        found = self.call("iam", "get_instance_profile", **asked) if profile else None
-        return "".join(r["RoleName"] for r in found["InstanceProfile"]["Roles"]) if found else ""
+        params = {"InstanceProfileName": profile, "none_if": "NoSuchEntity"}
+        response = self.call("iam", "get_instance_profile", **params) if profile else None
+        roles = response["InstanceProfile"]["Roles"] if response else []
+        # An instance profile contains at most one role.
+        return str(roles[0]["RoleName"]) if roles else ""
 
-    def has_policy(self, role: str) -> bool:
-        """Whether the nodes' policy is attached to the role."""
-        found = self.call("iam", "list_attached_role_policies", RoleName=role)
-        return any(each["PolicyArn"] == self.policy for each in found.get("AttachedPolicies", []))
+    def has_node_policy(self, role: str) -> bool:
+        """Return True if the stack's node policy is attached to the IAM role."""
+        response = self.call("iam", "list_attached_role_policies", RoleName=role)
+        policies = response.get("AttachedPolicies", [])
+        return any(policy["PolicyArn"] == self.node_policy_arn for policy in policies)
 
-    def refuse_other_stack(self, address: str, stack: str | None) -> None:
-        """Raises CommandError for an address whose tag names another stack."""
-        if stack not in (None, self.context.plane.found_name):
-            raise refused(f"{address} belongs to the stack {stack}. Add: --stack {stack}")
+    def check_stack(self, address: str, stack: str | None) -> None:
+        """Raise PreconditionError if `stack`, taken from the address's tags, is another stack."""
+        if stack not in (None, self.control_plane.stack_name):
+            raise PreconditionError(f"{address} belongs to stack {stack}. Pass --stack {stack}.")
 
-    def typed(self, command: str) -> str:
-        """A command for this cluster, with the options that found this stack."""
-        chosen = self.context.chosen
-        more = (
-            f" --{key} {chosen[key]}" for key in ("stack", "region", "profile") if key in chosen
-        )
-        return f"eip-arbiter {command} {self.cluster}{''.join(more)}"
+    def build_command(self, name: str) -> str:
+        """Return a CLI command line for this cluster, with the options that selected this stack."""
+        options = self.context.options
+        keys = [key for key in ("stack", "region", "profile") if key in options]
+        flags = [f"--{key} {options[key]}" for key in keys]
+        return " ".join(["eip-arbiter", name, self.cluster, *flags])
 
-    def plan(self, sentence: str, service: str, operation: str, **asked: Any) -> None:
-        """Plans one call."""
-        self.changes.append((sentence, partial(self.call, service, operation, **asked)))
+    def plan_call(self, description: str, service: str, operation: str, **params: Any) -> None:
+        """Add an AWS call to the planned changes. The user sees `description` before confirming."""
+        self.changes.append((description, partial(self.call, service, operation, **params)))
 
-    def ask(self, question: str, lines: Sequence[str], *, yes: bool) -> list[str]:
-        """Shows the planned changes and further lines, asks, and makes the changes in order."""
-        planned = [sentence for sentence, _ in self.changes]
-        click.echo(f"Cluster {self.cluster}, stack {self.context.plane.where}", err=True)
-        for line in (*(f"  {sentence}" for sentence in planned), *lines):
+    def confirm_and_apply(self, notes: Sequence[str], *, yes: bool) -> list[str]:
+        """Print the planned changes and `notes`, ask for confirmation, and apply the changes.
+
+        Returns:
+            The descriptions of the changes, in the order in which they were applied.
+        """
+        descriptions = [description for description, _ in self.changes]
+        click.echo(f"Cluster {self.cluster}, stack {self.control_plane.description}", err=True)
+        for line in [f"  {description}" for description in descriptions] + list(notes):
             click.echo(line, err=True)
-        self.context.confirm(question, yes=yes)
-        for _, change in self.changes:
-            change()
-        return planned
+        self.context.confirm("Proceed? No address will move.", yes=yes)
+        for _, apply_change in self.changes:
+            apply_change()
+        return descriptions
 
 
-# How the nodes reach AWS wherever the Elastic IP is: see "Network access to AWS" in docs/nodes.md.
-#
-# It sees neither a proxy nor another VPC's endpoints, so it only warns. The node's doctor tries it.
-
-
-def look(
+def check_aws_access(
     account: Account,
-    nodes: Sequence[Described],
-    tables: Sequence[Described],
-    moving: Collection[str],
+    nodes: Sequence[Ec2Object],
+    tables: Sequence[Ec2Object],
+    floating_ips: Collection[str],
 ) -> tuple[bool, list[str]]:
-    """Whether the agents use the function's URL, and warnings; `moving` are the Elastic IPs."""
-    vpcs = {"vpc-id": sorted({node["VpcId"] for node in nodes})}
-    endpoints = account.described("vpc_endpoints", "VpcEndpoints", vpcs)
-    uses_url, warnings = True, []
+    """Check that each node can reach the AWS APIs, no matter which node has the Elastic IPs.
+
+    The check cannot detect a proxy or the endpoints of another VPC, so it only produces warnings.
+    `eip-agent doctor` tests the real connection. See "Network access to AWS" in docs/nodes.md.
+
+    Args:
+        account: The account that contains the nodes.
+        nodes: The cluster's instances.
+        tables: The route tables of the nodes' VPCs.
+        floating_ips: The Elastic IPs that move between the nodes.
+
+    Returns:
+        Whether the agents should also use the arbiter's Lambda function URL, and the warnings.
+    """
+    vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in nodes})}
+    endpoints = account.describe("vpc_endpoints", "VpcEndpoints", vpc_filter)
+    use_function_url, warnings = True, []
     for node in nodes:
-        table = _table(node, tables)
-        if _has_internet(node, table, moving):
+        table = _find_route_table(node, tables)
+        if _has_internet_access(node, table, floating_ips):
             continue
-        private = {
-            each["ServiceName"].rpartition(".")[2]
-            for each in endpoints
-            if each["VpcId"] == node["VpcId"] and each["State"].lower() == "available"
-            if each.get("PrivateDnsEnabled")
-            or table["RouteTableId"] in each.get("RouteTableIds", ())
+        # An interface endpoint needs private DNS, and a gateway endpoint needs a route.
+        endpoint_services = {
+            endpoint["ServiceName"].rpartition(".")[2]
+            for endpoint in endpoints
+            if endpoint["VpcId"] == node["VpcId"] and endpoint["State"].lower() == "available"
+            if endpoint.get("PrivateDnsEnabled")
+            or table["RouteTableId"] in endpoint.get("RouteTableIds", ())
         }
-        if private >= {"events", "dynamodb"}:
-            uses_url = False  # AWS has no VPC endpoint for it
+        if endpoint_services >= {"events", "dynamodb"}:
+            use_function_url = False  # AWS has no VPC endpoint for function URLs.
             continue
-        fact = "has no route to AWS"
-        if moving and node.get("PublicIpAddress"):
-            fact = "reaches AWS only by its public IPv4 address, and loses that in a move"
+        problem = "has no route to AWS"
+        if floating_ips and node.get("PublicIpAddress"):
+            problem = "reaches AWS only through its public IPv4 address, which it loses in a move"
         warnings.append(
-            f"{named(node)} {fact}. Without AWS it cannot take over. Give it IPv6, a NAT gateway, "
-            "or VPC endpoints for events and dynamodb: 'Network access to AWS' in docs/nodes.md."
+            f"{format_instance(node)} {problem}. A node cannot take over without access to AWS. "
+            "Add IPv6, a NAT gateway, or VPC endpoints for events and dynamodb. "
+            "See 'Network access to AWS' in docs/nodes.md."
         )
-    return uses_url, warnings
+    return use_function_url, warnings
 
 
-def _table(node: Described, tables: Sequence[Described]) -> Described:
-    """The route table of its subnet, or else the main one."""
-    uses = {
-        "main" if each.get("Main") else each.get("SubnetId"): table
+def _find_route_table(node: Ec2Object, tables: Sequence[Ec2Object]) -> Ec2Object:
+    """Return the route table of the node's subnet, or else the main table, or an empty table."""
+    by_subnet = {
+        "main" if association.get("Main") else association.get("SubnetId"): table
         for table in tables
-        for each in table.get("Associations", ())
+        for association in table.get("Associations", ())
         if table["VpcId"] == node["VpcId"]
     }
-    return uses.get(node["SubnetId"]) or uses.get("main", {"RouteTableId": "", "Routes": []})
+    main_table = by_subnet.get("main", {"RouteTableId": "", "Routes": []})
+    return by_subnet.get(node["SubnetId"], main_table)
 
 
-def _has_internet(node: Described, table: Described, moving: Collection[str]) -> bool:
-    interfaces = node["NetworkInterfaces"]
-    first = min(interfaces, key=lambda each: each["Attachment"]["DeviceIndex"])
-    public = first.get("Association", {})
-    is_own = public.get("IpOwnerId") != "amazon" and public.get("PublicIp") not in moving
+def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collection[str]) -> bool:
+    """Return True if the node has an internet route that keeps working when an Elastic IP moves.
+
+    `table` is the node's route table, and `floating_ips` are the Elastic IPs that move.
+    """
+    primary = min(node["NetworkInterfaces"], key=lambda item: item["Attachment"]["DeviceIndex"])
+    association = primary.get("Association", {})
+    public_ip = association.get("PublicIp")
+    # EC2 releases an auto-assigned public IP (owner "amazon") when an Elastic IP replaces it.
+    has_own_elastic_ip = association.get("IpOwnerId") != "amazon" and public_ip not in floating_ips
     for route in (route for route in table["Routes"] if route.get("State") != "blackhole"):
         if route.get("NatGatewayId"):
             return True
-        if route.get("DestinationIpv6CidrBlock") == "::/0" and first.get("Ipv6Addresses"):
+        if route.get("DestinationIpv6CidrBlock") == "::/0" and primary.get("Ipv6Addresses"):
             return True
         if route.get("DestinationCidrBlock") == "0.0.0.0/0":
-            is_direct = route.get("GatewayId", "").startswith("igw-")
-            if not is_direct or (public.get("PublicIp") and (is_own or not moving)):
+            # Only an internet gateway requires a public IP. Other targets are assumed to work.
+            needs_public_ip = route.get("GatewayId", "").startswith("igw-")
+            if not needs_public_ip or (public_ip and (has_own_elastic_ip or not floating_ips)):
                 return True
     return False

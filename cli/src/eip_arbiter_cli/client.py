@@ -1,4 +1,12 @@
-"""Finds the stack and asks its API function; every way to fail becomes one sentence."""
+"""The client for the control plane, and the CLI's errors, exit codes and configuration file.
+
+The control plane, also called the arbiter, is a CloudFormation stack. `ControlPlane` finds that
+stack and invokes its API Lambda function. A request names an action, such as "status", and every
+response has an `outcome` and a `message`. A failover request asks the arbiter to move a service and
+its floating IP to another node, and stays pending until it completes, fails or is canceled.
+
+Expected failures are raised as `CommandError`, which carries a message and an exit code.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +16,8 @@ import json
 import os
 import socket
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import cached_property
@@ -16,30 +25,33 @@ from pathlib import Path
 from typing import Any
 
 import boto3
+from botocore import exceptions
 from botocore.config import Config
-from botocore.exceptions import (
-    BotoCoreError,
-    ClientError,
-    ConnectTimeoutError,
-    EndpointConnectionError,
-    NoCredentialsError,
-    NoRegionError,
-    PartialCredentialsError,
-    ProfileNotFound,
-    ProxyConnectionError,
-    SSOError,
-    TokenRetrievalError,
-)
 
-# The exit statuses, which scripts rely on.
+DEFAULT_STACK = "eip-arbiter"
+"""The stack name to try first if the user does not specify a stack."""
+READ_ONLY_ACTIONS = frozenset({"list", "status", "history", "plan", "doctor"})
+"""Actions that change nothing, so a lost response leaves no doubt about the cluster's state."""
+MAX_SUGGESTED_CLUSTERS = 10
+"""The maximum number of cluster names in an error message, which keeps the message short."""
+CONFIG_FILE = Path("~/.config/eip-arbiter/config")
+"""The default configuration file. The environment variable EIP_ARBITER_CONFIG overrides it."""
+CONFIG_KEYS = ("stack", "region", "profile", "cluster")
+"""The settings that the configuration file may contain."""
+_MAX_ATTEMPTS = 3
+"""How many times to send a failover request while its outcome is unknown."""
+_RETRY_DELAY_SECONDS = 1.0
+"""The delay between those attempts."""
+_READ_TIMEOUT_SECONDS = 28
+"""Slightly longer than the API function may run, so that its own timeout error reaches the user."""
 
 
-class Exit(IntEnum):
-    """A command's exit status; `MEANINGS` says what each one means."""
+class ExitCode(IntEnum):
+    """The exit codes of the CLI. Scripts rely on the values; see `EXIT_CODE_DESCRIPTIONS`."""
 
     OK = 0
     PROBLEMS = 1
-    USAGE = 2  # click's own status for a wrong command line
+    USAGE = 2  # Click also uses 2 for an invalid command line.
     REFUSED = 3
     UNKNOWN = 4
     UNREACHABLE = 5
@@ -48,44 +60,53 @@ class Exit(IntEnum):
     INTERRUPTED = 130
 
 
-MEANINGS = {
-    Exit.OK: "done, or nothing is wrong",
-    Exit.PROBLEMS: "something is wrong with a cluster, or an order ended without its goal",
-    Exit.USAGE: "the command line or the configuration is wrong; nothing was asked",
-    Exit.REFUSED: "the arbiter refused the request; nothing changed",
-    Exit.UNKNOWN: "it may or may not have been done: see `status` and `history`",
-    Exit.UNREACHABLE: "no answer: credentials, permissions or the network",
-    Exit.TIMEOUT: "it is not done in time; the order or the move goes on",
-    Exit.DECLINED: "you answered no; nothing was done",
-    Exit.INTERRUPTED: "interrupted by Ctrl-C; an order that was sent still stands",
+EXIT_CODE_DESCRIPTIONS = {
+    ExitCode.OK: "Success, or no problems were found",
+    ExitCode.PROBLEMS: "A cluster has a problem, or a failover request did not complete",
+    ExitCode.USAGE: "Invalid command line or configuration; nothing was changed",
+    ExitCode.REFUSED: "The request was refused; nothing was changed",
+    ExitCode.UNKNOWN: "The outcome is unknown; check `status` and `history`",
+    ExitCode.UNREACHABLE: "No response; check your credentials, permissions and network",
+    ExitCode.TIMEOUT: "Timed out; the failover request or move is still in progress",
+    ExitCode.DECLINED: "You declined the prompt; nothing was changed",
+    ExitCode.INTERRUPTED: "Interrupted by Ctrl-C; a submitted failover request stays pending",
 }
+"""The description of each exit code, as shown by --help."""
 
 
 class CommandError(Exception):
-    """Ends a command with one sentence for the person and a status for the script."""
+    """An error that ends the command with a message for the user.
 
-    def __init__(self, sentence: str, status: Exit) -> None:
-        super().__init__(sentence)
-        self.status = status
+    Attributes:
+        exit_code: The exit code of the process.
+    """
+
+    def __init__(self, message: str, exit_code: ExitCode) -> None:
+        super().__init__(message)
+        self.exit_code = exit_code
 
 
-DEFAULT_STACK = "eip-arbiter"
-READS = frozenset({"list", "status", "history", "plan", "doctor"})
-"""The verbs that change nothing: without an answer, nothing was done."""
-MOST_NAMED = 10
-"""So many clusters an error names."""
-CONFIG_FILE = Path("~/.config/eip-arbiter/config")
-SETTINGS = ("stack", "region", "profile", "cluster")
-_ASKED_AGAIN, _PAUSE_SECONDS = 3, 1.0
-_ANSWER_SECONDS = 28
-"""A little longer than the function may take, so that its own word about a slow AWS arrives."""
+class ForceRequiredError(CommandError):
+    """The arbiter refused a request, and `--force` would override the refusal.
+
+    Attributes:
+        reason: The arbiter's explanation without the hint about `--force`, for display.
+    """
+
+    def __init__(self, reason: str, hint: str) -> None:
+        super().__init__(f"{reason}. {hint}", ExitCode.REFUSED)
+        self.reason = reason
+
+
+class StackNotFoundError(CommandError):
+    """CloudFormation has no stack with the requested name."""
 
 
 def read_config() -> dict[str, str]:
-    """The defaults of the configuration file; empty if there is no file.
+    """Return the settings in the configuration file, or {} if the file does not exist.
 
     Raises:
-        CommandError: the file cannot be read, or has a setting that does not exist.
+        CommandError: The file is unreadable, has no settings, or has an unknown setting.
     """
     path = Path(os.environ.get("EIP_ARBITER_CONFIG") or CONFIG_FILE).expanduser()
     parser = configparser.ConfigParser(interpolation=None)
@@ -95,226 +116,237 @@ def read_config() -> dict[str, str]:
     except FileNotFoundError:
         return {}
     except (OSError, UnicodeDecodeError, configparser.Error) as error:
-        raise CommandError(f"{path} cannot be read: {error}", Exit.USAGE) from error
-    found = dict(parser["eip-arbiter"]) if parser.has_section("eip-arbiter") else {}
-    unknown = sorted(set(found) - set(SETTINGS))
-    if unknown or not found:
-        what = f"does not know {', '.join(unknown)}" if unknown else "has no section [eip-arbiter]"
-        raise CommandError(f"{path} {what}: it sets {', '.join(SETTINGS)}", Exit.USAGE)
-    return found
+        raise CommandError(f"Cannot read {path}: {error}", ExitCode.USAGE) from error
+    settings = dict(parser["eip-arbiter"]) if parser.has_section("eip-arbiter") else {}
+    unknown = ", ".join(sorted(set(settings) - set(CONFIG_KEYS)))
+    if unknown or not settings:
+        problem = f"unknown settings: {unknown}" if unknown else "no settings under [eip-arbiter]"
+        message = f"{path} has {problem}. Valid settings: {', '.join(CONFIG_KEYS)}"
+        raise CommandError(message, ExitCode.USAGE)
+    return settings
 
 
-def who() -> str:
-    """Who asks, for the history: the user and the machine, as far as they are known."""
+def get_operator_name() -> str:
+    """Return "user@host", which the cluster's history records as the author of a change."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # a container's user may have no name
+    except (KeyError, OSError):  # In a container, the user ID may have no name.
         user = f"uid {os.getuid()}"
-    said = f"{user}@{socket.gethostname()}"
-    return said.encode("ascii", "replace").decode()[:120]
+    # The API accepts at most 120 ASCII characters.
+    return f"{user}@{socket.gethostname()}".encode("ascii", "replace").decode()[:120]
 
 
 @dataclass
 class ControlPlane:
-    """One stack, by its name or by its being the only one.
+    """A client for one EIP Arbiter stack.
 
-    `stack`, `region` and `profile` are empty where the caller named none: then the AWS
-    configuration decides, as for every other AWS command.
+    Attributes:
+        stack: The stack name that the user specified, or "" to find the stack automatically.
+        region: The region that the user specified, or "" to use the AWS configuration.
+        profile: The AWS profile that the user specified, or "" to use the AWS configuration.
+        stack_name: The name of the stack that was found. Reading `outputs` sets this field.
+        parameters: The stack's parameter values by name. Reading `outputs` sets this field.
     """
 
     stack: str = ""
     region: str = ""
     profile: str = ""
-    found_name: str = ""
+    stack_name: str = ""
     parameters: Mapping[str, str] = field(default_factory=dict)
-    """Like `found_name`, known once `outputs` was read."""
 
     @cached_property
     def _session(self) -> boto3.Session:
-        # boto3 reads AWS_DEFAULT_REGION only; the AWS CLI and Terraform read AWS_REGION first.
+        """Return the boto3 session for the selected region and profile."""
+        # boto3 reads only AWS_DEFAULT_REGION, but the AWS CLI and Terraform read AWS_REGION first.
         region = self.region or os.environ.get("AWS_REGION")
         return boto3.Session(region_name=region, profile_name=self.profile or None)
 
-    def client(self, service: str, **more: Any) -> Any:
-        """A client whose calls end in time; `more` is for botocore's Config."""
+    def create_client(self, service: str, **config_options: Any) -> Any:
+        """Return a boto3 client with short timeouts. `config_options` go to botocore's Config."""
         config = Config(
             connect_timeout=5,
-            read_timeout=_ANSWER_SECONDS,
+            read_timeout=_READ_TIMEOUT_SECONDS,
             retries={"mode": "standard", "total_max_attempts": 2},
-            **more,
+            **config_options,
         )
         return self._session.client(service, config=config)  # type: ignore[call-overload]
 
     @cached_property
     def outputs(self) -> Mapping[str, str]:
-        """The stack's outputs.
+        """Find the stack, set `stack_name` and `parameters`, and return the outputs by name.
+
+        If the user did not specify a stack, use the stack with the default name, or else the only
+        EIP Arbiter stack in the region.
 
         Raises:
-            CommandError: there is no such stack, or it is not said which one.
+            CommandError: No stack or several stacks match, or the call to AWS failed.
         """
         name = self.stack or DEFAULT_STACK
-        client = told(lambda: self.client("cloudformation"))
         try:
-            found = told(lambda: client.describe_stacks(StackName=name)["Stacks"])
-        except NoStackError as error:
+            with translate_aws_errors():
+                client = self.create_client("cloudformation")
+                stack = client.describe_stacks(StackName=name)["Stacks"][0]
+        except StackNotFoundError as error:
             if self.stack:
-                where = client.meta.region_name
-                raise CommandError(f"there is no stack {name} in {where}", Exit.USAGE) from error
-            found = self._search(client)
-        outputs, self.found_name = _outputs_of(found[0]), str(found[0]["StackName"])
-        given = found[0].get("Parameters", [])
-        self.parameters = {each["ParameterKey"]: each["ParameterValue"] for each in given}
+                message = f"Stack {name} does not exist in {self.region_name}"
+                raise CommandError(message, ExitCode.USAGE) from error
+            stack = self._find_only_stack(client)
+        self.stack_name = stack["StackName"]
+        parameters = stack.get("Parameters", [])
+        self.parameters = {item["ParameterKey"]: item["ParameterValue"] for item in parameters}
+        outputs = _get_outputs(stack)
         if "ApiFunction" not in outputs:
-            raise CommandError(
-                f"stack {name} has no output ApiFunction: it is not EIP Arbiter's, or still "
-                "being created",
-                Exit.USAGE,
-            )
+            cause = "It is not an EIP Arbiter stack, or it is still being created."
+            raise CommandError(f"Stack {name} has no ApiFunction output. {cause}", ExitCode.USAGE)
         return outputs
 
     @property
-    def where(self) -> str:
-        """The stack, its region and its account, for a question."""
-        policy = self.outputs.get("OperatorPolicyArn", "").split(":")
-        account = f", account {policy[4]}" if len(policy) > 4 else ""  # noqa: PLR2004 - an ARN's part
-        return f"{self.found_name} in {self.region_name}{account}"
+    def description(self) -> str:
+        """Return the stack's name, region and account, for display above a confirmation prompt."""
+        arn_parts = self.outputs.get("OperatorPolicyArn", "").split(":")
+        # The account ID is the fifth part of an ARN.
+        account = f", account {arn_parts[4]}" if len(arn_parts) > 4 else ""  # noqa: PLR2004
+        return f"{self.stack_name} in {self.region_name}{account}"
 
     @property
     def region_name(self) -> str:
-        """The region that is asked, wherever it was chosen."""
+        """Return the region in use, whether the user or the AWS configuration selected it."""
         return str(self._session.region_name)
 
-    def _search(self, client: Any) -> list[Any]:
-        """The only stack that looks like ours, whatever its name."""
-        pages = client.get_paginator("describe_stacks").paginate()
-        stacks = told(lambda: [stack for page in pages for stack in page["Stacks"]])
-        ours = [s for s in stacks if {"ApiFunction", "NodePolicyArn"} <= set(_outputs_of(s))]
-        if len(ours) == 1:
-            return ours
-        where = client.meta.region_name
-        names = ", ".join(sorted(stack["StackName"] for stack in ours))
-        raise CommandError(
-            f"{where} has several stacks of EIP Arbiter: name one with --stack ({names})"
-            if ours
-            else f"{where} has no stack of EIP Arbiter: is it the right --region and --profile?",
-            Exit.USAGE,
-        )
-
-    def ask(self, verb: str, **fields: Any) -> dict[str, Any]:
-        """The answer to one verb; a field that is None is left out.
-
-        An order whose fate is unknown is asked again by its `request_id`, which does it once at the
-        most.
+    def _find_only_stack(self, client: Any) -> Any:
+        """Return the region's only EIP Arbiter stack, which is recognized by its output names.
 
         Raises:
-            CommandError: refused, unanswered, or its fate is unknown.
+            CommandError: The region has no such stack, or has several.
         """
-        payload = {"action": verb, **{name: v for name, v in fields.items() if v is not None}}
-        tries = _ASKED_AGAIN if "request_id" in payload else 1
-        for left in reversed(range(tries)):
-            answer = self._invoke(verb, payload)
-            if answer.get("outcome") != "unknown" or not left:
-                break
-            time.sleep(_PAUSE_SECONDS)
-        sentence = str(answer.get("message", answer))
-        if answer.get("outcome") == "refused":
-            code = answer.get("reason_code")
-            if code == "force_required":
-                effect = "moves it all the same" if verb == "move-ip" else "tries to overcome that"
-                raise ForceRequiredError(answer["reason"], f"`--force` {effect}")
-            if code == "dry_run_inconclusive":
-                hint = "nothing was done. Try again, or use `--force`"
-                raise ForceRequiredError(answer["reason"], hint)
-            if code == "unknown_cluster":
-                sentence = self._suggest_clusters(fields["cluster"]) or sentence
-            raise CommandError(sentence, Exit.REFUSED)
-        if answer.get("outcome") == "unknown":
-            raise CommandError(sentence, Exit.UNKNOWN)
-        return answer
+        with translate_aws_errors():
+            stacks = client.get_paginator("describe_stacks").paginate().build_full_result()
+        required = {"ApiFunction", "NodePolicyArn"}
+        matches = [stack for stack in stacks["Stacks"] if required <= set(_get_outputs(stack))]
+        if len(matches) == 1:
+            return matches[0]
+        problem = "no EIP Arbiter stack. Check --region and --profile."
+        if matches:
+            names = ", ".join(sorted(stack["StackName"] for stack in matches))
+            problem = f"several EIP Arbiter stacks. Specify one with --stack: {names}"
+        raise CommandError(f"{self.region_name} has {problem}", ExitCode.USAGE)
 
-    def _suggest_clusters(self, unknown: str) -> str | None:
-        """Return an error message that lists the known clusters, or None if there are none."""
+    def send(self, action: str, **fields: Any) -> dict[str, Any]:
+        """Send a request to the API function and return the response.
+
+        Fields whose value is None are omitted. A request with a `request_id` is retried while its
+        outcome is unknown. That is safe because the arbiter applies each request ID at most once.
+
+        Raises:
+            CommandError: The request was refused, got no response, or has an unknown outcome.
+        """
+        fields = {name: value for name, value in fields.items() if value is not None}
+        max_attempts = _MAX_ATTEMPTS if "request_id" in fields else 1
+        for attempts_left in reversed(range(max_attempts)):
+            response = self._invoke(action, {"action": action, **fields})
+            if response.get("outcome") != "unknown" or not attempts_left:
+                break
+            time.sleep(_RETRY_DELAY_SECONDS)
+        message = str(response.get("message", response))
+        if response.get("outcome") == "refused":
+            code = response.get("reason_code")
+            if code == "force_required":
+                effect = "override" if action == "move-ip" else "try anyway"
+                raise ForceRequiredError(response["reason"], f"Use --force to {effect}.")
+            if code == "dry_run_inconclusive":
+                hint = "Nothing was changed. Try again, or use --force."
+                raise ForceRequiredError(response["reason"], hint)
+            if code == "unknown_cluster":
+                message = self._suggest_clusters(fields["cluster"]) or message
+            raise CommandError(message, ExitCode.REFUSED)
+        if response.get("outcome") == "unknown":
+            raise CommandError(message, ExitCode.UNKNOWN)
+        return response
+
+    def _suggest_clusters(self, unknown_name: str) -> str | None:
+        """Return an error message that lists the known clusters, or None if none can be listed."""
         try:
-            known = self.ask("list", limit=MOST_NAMED)
+            names = format_cluster_names(self.send("list", limit=MAX_SUGGESTED_CLUSTERS))
         except CommandError:
             return None
-        are = "is" if len(known["clusters"]) == 1 else "are"
-        return f"no cluster {unknown!r}; there {are}: {named(known)}" if known["clusters"] else None
+        return f"Unknown cluster {unknown_name!r}. Known clusters: {names}" if names else None
 
-    def _invoke(self, verb: str, payload: Mapping[str, Any]) -> dict[str, Any]:
+    def _invoke(self, action: str, payload: Mapping[str, Any]) -> dict[str, Any]:
+        """Invoke the API function with the payload and return the decoded JSON response.
+
+        Raises:
+            CommandError: The invocation failed, or the function itself raised an error.
+        """
         function = self.outputs["ApiFunction"]
-        client = self.client("lambda")
-        lost = Exit.UNREACHABLE if verb in READS else Exit.UNKNOWN
-        response = told(
-            lambda: client.invoke(FunctionName=function, Payload=json.dumps(payload).encode()),
-            without_answer=lost,
-        )
+        client = self.create_client("lambda")
+        # If the response to a write is lost, the write may still have been applied.
+        exit_code = ExitCode.UNREACHABLE if action in READ_ONLY_ACTIONS else ExitCode.UNKNOWN
+        with translate_aws_errors(no_response_code=exit_code):
+            response = client.invoke(FunctionName=function, Payload=json.dumps(payload).encode())
         body = json.loads(response["Payload"].read() or b"null")
         if response.get("FunctionError") or not isinstance(body, dict):
-            why = body.get("errorMessage", body) if isinstance(body, dict) else body
-            log = f"aws logs tail /aws/lambda/{self.found_name}-api --since 15m"
-            raise CommandError(f"the function {function} failed: {why}; see `{log}`", lost)
+            details = body.get("errorMessage", body) if isinstance(body, dict) else body
+            command = f"aws logs tail /aws/lambda/{self.stack_name}-api --since 15m"
+            raise CommandError(f"Function {function} failed: {details}. Run: {command}", exit_code)
         return body
 
 
-def named(known: Mapping[str, Any]) -> str:
-    """The clusters that `list` answered, by name, and how many it left out."""
-    names = ", ".join(cluster["cluster"] for cluster in known["clusters"])
-    return f"{names} and {known['omitted']} more" if known["omitted"] else names
+def format_cluster_names(response: Mapping[str, Any]) -> str:
+    """Return the cluster names in a `list` response, such as "shop, web and 3 more", or ""."""
+    names = ", ".join(cluster["cluster"] for cluster in response["clusters"])
+    return f"{names} and {response['omitted']} more" if names and response["omitted"] else names
 
 
-class ForceRequiredError(CommandError):
-    """The arbiter refused a request, and `--force` would override the refusal.
-
-    Attributes:
-        reason: The arbiter's explanation, for display.
-    """
-
-    def __init__(self, reason: str, hint: str) -> None:
-        super().__init__(f"{reason}; {hint}", Exit.REFUSED)
-        self.reason = reason
+def _get_outputs(stack: Mapping[str, Any]) -> dict[str, str]:
+    """Return the outputs, by name, of a stack from a DescribeStacks response."""
+    return {output["OutputKey"]: output["OutputValue"] for output in stack.get("Outputs", [])}
 
 
-class NoStackError(CommandError):
-    """CloudFormation has no stack of that name."""
+@contextmanager
+def translate_aws_errors(no_response_code: ExitCode = ExitCode.UNREACHABLE) -> Iterator[None]:
+    """Convert botocore exceptions in the `with` block to a CommandError with a helpful message.
 
-
-def _outputs_of(stack: Mapping[str, Any]) -> dict[str, str]:
-    return {o["OutputKey"]: o["OutputValue"] for o in stack.get("Outputs", [])}
-
-
-def told(call: Any, without_answer: Exit = Exit.UNREACHABLE) -> Any:
-    """The call's result, or the sentence for what went wrong.
-
-    `without_answer` is the status where the call was sent and no answer came.
+    Args:
+        no_response_code: The exit code to use if a request may have been sent but got no response.
     """
     try:
-        return call()
-    except (NoCredentialsError, PartialCredentialsError, SSOError, TokenRetrievalError) as error:
-        said = f"no AWS credentials ({error}): set AWS_PROFILE or --profile, or `aws sso login`"
-        raise CommandError(said, Exit.UNREACHABLE) from error
-    except NoRegionError as error:
-        raise CommandError("no region: set AWS_REGION or --region", Exit.USAGE) from error
-    except ProfileNotFound as error:
-        raise CommandError(f"{error}", Exit.USAGE) from error
-    except ClientError as error:
-        raise _of_aws(error) from error
-    except (ConnectTimeoutError, EndpointConnectionError, ProxyConnectionError) as error:
-        # Nothing was sent.
-        raise CommandError(f"AWS cannot be reached: {error}", Exit.UNREACHABLE) from error
-    except BotoCoreError as error:
-        raise CommandError(f"AWS did not answer: {error}", without_answer) from error
+        yield
+    except (
+        exceptions.NoCredentialsError,
+        exceptions.PartialCredentialsError,
+        exceptions.SSOError,
+        exceptions.TokenRetrievalError,
+    ) as error:
+        hint = "Set AWS_PROFILE, pass --profile, or run: aws sso login"
+        raise CommandError(f"No AWS credentials ({error}). {hint}", ExitCode.UNREACHABLE) from error
+    except exceptions.NoRegionError as error:
+        message = "No AWS region is configured. Set AWS_REGION or pass --region."
+        raise CommandError(message, ExitCode.USAGE) from error
+    except exceptions.ProfileNotFound as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+    except exceptions.ClientError as error:
+        raise _convert_client_error(error) from error
+    except (
+        exceptions.ConnectTimeoutError,
+        exceptions.EndpointConnectionError,
+        exceptions.ProxyConnectionError,
+    ) as error:
+        # No connection was established, so the request was not sent.
+        raise CommandError(f"Cannot connect to AWS: {error}", ExitCode.UNREACHABLE) from error
+    except exceptions.BotoCoreError as error:
+        raise CommandError(f"AWS did not respond: {error}", no_response_code) from error
 
 
-def _of_aws(error: ClientError) -> CommandError:
-    code, said = error.response["Error"]["Code"], error.response["Error"].get("Message", "")
+def _convert_client_error(error: exceptions.ClientError) -> CommandError:
+    """Return the CommandError for an error response from AWS."""
+    code, details = error.response["Error"]["Code"], error.response["Error"].get("Message", "")
     # CloudFormation has no error code for a missing stack, so only its message identifies the case.
-    if code == "ValidationError" and "does not exist" in said:
-        return NoStackError(said, Exit.USAGE)
+    if code == "ValidationError" and "does not exist" in details:
+        return StackNotFoundError(details, ExitCode.USAGE)
     if code in {"AccessDenied", "AccessDeniedException"}:
-        needs = "you need the managed policy of the stack's output OperatorPolicyArn"
-        return CommandError(f"not permitted: {said}; {needs}", Exit.UNREACHABLE)
-    if code.startswith(("Expired", "InvalidClientTokenId", "UnrecognizedClientException")):
-        said = f"AWS does not take your credentials ({code}): log in again, or change --profile"
-        return CommandError(said, Exit.UNREACHABLE)
-    return CommandError(f"AWS refused the call ({code}): {said}", Exit.UNREACHABLE)
+        message = f"Access denied: {details}. You need the policy in the output OperatorPolicyArn."
+    elif code.startswith(("Expired", "InvalidClientTokenId", "UnrecognizedClientException")):
+        message = f"AWS rejected your credentials ({code}). Log in again, or change --profile."
+    else:
+        message = f"AWS returned an error ({code}): {details}"
+    return CommandError(message, ExitCode.UNREACHABLE)

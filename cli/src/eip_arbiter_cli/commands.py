@@ -1,435 +1,530 @@
-"""The commands. Each asks the control plane one thing and shows the answer."""
+"""The commands of `eip-arbiter`, except for `join` and `leave`, which are in onboarding.py.
+
+Each command sends requests to the arbiter (the control plane's API function) and prints the
+response. Click shows the docstring of each command as its help text.
+
+An address is a floating IP, and its active node is the node that currently has the address. A
+failover request asks Pacemaker to move a service and its address to a target node. The request
+stays pending until it completes, fails, expires or is canceled.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable
 from typing import Any
 
 import click
 from click.shell_completion import get_completion_class
+from rich.console import RenderableType
 from rich.live import Live
 
-from eip_arbiter_cli import __version__, output
-from eip_arbiter_cli import options as takes
-from eip_arbiter_cli.client import (
-    MEANINGS,
-    CommandError,
-    ControlPlane,
-    Exit,
-    ForceRequiredError,
-    who,
+from eip_arbiter_cli import __version__, client, onboarding, options, output
+from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode, get_operator_name
+from eip_arbiter_cli.options import Context, common_options
+from eip_arbiter_cli.output import Json, print_notice
+
+_DEFAULT_TIMEOUT_SECONDS = 620
+"""Slightly longer than a failover request can stay pending, so that the CLI sees its outcome."""
+_SETTLE_TIMEOUT_SECONDS = 40.0
+"""How long to wait after a failover for the cluster to become healthy again.
+
+After a move, each node's agent asks Pacemaker's scheduler where the service would start next. An
+agent pauses for up to 10 s between two such queries, and a busy node may need two queries. The
+timeout is twice that time.
+"""
+_REQUIRED_HEALTHY_POLLS = 3
+"""How many consecutive polls must find the cluster healthy after a failover.
+
+One poll is not enough, because right after a move the nodes still report scheduler results from
+before the move.
+"""
+_MAX_POLL_FAILURES = 10
+"""How many failed polls of a failover request are tolerated before the command gives up."""
+_WATCH_INTERVAL_SECONDS = 2.0
+"""The refresh interval of --watch."""
+_NO_PROGRESS_PRINTED = object()
+"""A sentinel that differs from every `progress` value in a response, including None."""
+_EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
+"""The exit code for each outcome of a move. "ended" means failed, and "accepted" means pending."""
+_EXIT_CODE_HELP = "\n".join(
+    f"  {code.value:<4} {text}" for code, text in client.EXIT_CODE_DESCRIPTIONS.items()
 )
-from eip_arbiter_cli.onboarding import join, leave
-from eip_arbiter_cli.options import NO_CLUSTER, Context, common, complete_cluster
+"""The table of exit codes at the end of --help."""
 
-# The commands that move something: they show what would happen, ask, and wait for the end.
+Query = Callable[[], tuple[Json, RenderableType, ExitCode]]
+"""A function that queries the arbiter and returns the response, its rendering and an exit code."""
 
-_WAIT_SECONDS = 620
-"""A little longer than an order stands, so that its end is seen."""
-# An agent pauses for up to 10 s between two scheduler queries, and a busy node may need two.
-_CALM_SECONDS = 40.0
-"""Twice as long as the nodes take after a move to say where Pacemaker would start it next."""
-_GOOD_LOOKS = 3
-"""In a row: right after a move, the nodes still say what their schedulers said before it."""
-_MOST_FAILURES = 10
-_NOTHING_SHOWN = object()
-_EXITS = {"moved": Exit.OK, "ended": Exit.PROBLEMS, "accepted": Exit.TIMEOUT}
-
-Json = Mapping[str, Any]
-
-_move_options = takes.together(
-    takes.cluster_argument,
-    click.option("--to", "target", help="The node to move to; left out: the only other."),
-    takes.resource_option,
-    click.option("--dry-run", is_flag=True, help="Say what would happen, and stop there."),
-    takes.yes_option,
-    takes.reason_option,
-    common,
+_watch_option = click.option("--watch", is_flag=True, help="Refresh every two seconds.")
+_until_option = click.option("--until", help="End time instead, such as 2026-11-22T23:00:00Z.")
+_move_options = options.combine(
+    options.cluster_argument,
+    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
+    options.resource_option,
+    click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
+    options.yes_option,
+    options.reason_option,
+    common_options,
 )
-_order_options = takes.together(
+_failover_options = options.combine(
     click.option(
-        "--timeout", type=click.IntRange(1), default=_WAIT_SECONDS, help="Seconds to wait."
+        "--timeout",
+        type=click.IntRange(1),
+        default=_DEFAULT_TIMEOUT_SECONDS,
+        help="Seconds to wait.",
     ),
-    click.option("--wait/--no-wait", default=True, help="Show the progress until it is done."),
-    click.option("--force", is_flag=True, help="Lift the node's failures, bans and standby."),
+    click.option("--wait/--no-wait", default=True, help="Show progress until the request ends."),
+    click.option(
+        "--force", is_flag=True, help="Clear the target's failures, bans and standby mode."
+    ),
     _move_options,
 )
 
 
-@click.command()
-@_order_options
-def switchover(context: Context, /, **options: Any) -> Exit:
-    """Move the service, and the address follows.
+class OrderedGroup(click.Group):
+    """A command group whose help lists the commands in definition order, not alphabetically."""
 
-    Nothing stops unless EC2 and the other node's Pacemaker say that it would work.
-    """
-    return _order(context, "switchover", options)
-
-
-@click.command()
-@_order_options
-def failover(context: Context, /, **options: Any) -> Exit:
-    """The same as switchover.
-
-    Both work in a split-brain, and when the active node does not answer.
-    """
-    return _order(context, "failover", options)
-
-
-@click.command()
-@click.option("--force", is_flag=True, help="Even to a node that must not get it by itself.")
-@_move_options
-def move_ip(context: Context, /, **options: Any) -> Exit:
-    """Move only the address, for a service outside Pacemaker."""
-    wanted, _ = _confirmed(context, "move-ip", options)
-    answer = context.plane.ask("move-ip", **wanted)
-    context.show(answer)
-    return _EXITS[answer["outcome"]]
-
-
-@click.command()
-@takes.cluster_argument
-@click.option("--request", help="Cancel only the request with this ID.")
-@takes.resource_option
-@takes.yes_option
-@takes.reason_option
-@common
-def cancel(context: Context, /, cluster: str | None, yes: bool, **asked: Any) -> None:
-    """Cancel a switchover or failover that is not finished."""
-    name = context.cluster(cluster)
-    address = _address(context.plane.ask("status", cluster=name), asked["resource"])
-    standing, it = address["request"], output.named(address)
-    if not standing:
-        raise CommandError(f"no order stands for {it}", Exit.REFUSED)
-    ends = f"{standing['id']}, until {output.local(standing['until'])} at the latest"
-    context.confirm(f"Cancel the order of {it} to {standing['target']} ({ends})?", yes=yes)
-    # What is cancelled is what was shown, not what somebody ordered meanwhile.
-    asked |= {"resource": address["resource"], "request": asked["request"] or standing["id"]}
-    context.show(context.plane.ask("cancel", cluster=name, by=who(), **asked))
-
-
-def _order(context: Context, verb: str, options: Json) -> Exit:
-    wanted, was_ok = _confirmed(context, verb, options)
-    wanted["request_id"] = context.order = f"{verb}-{uuid.uuid4().hex[:12]}"
-    began, failures = time.monotonic(), 0
-    shown: object = _NOTHING_SHOWN
-    answer = context.plane.ask(verb, wait_seconds=0, **wanted)
-    seconds = options["timeout"] if options["wait"] else 0
-    while answer["outcome"] == "accepted" and (passed := time.monotonic() - began) < seconds:
-        if answer.get("progress") != shown:
-            shown = answer.get("progress")
-            context.tell(f"{passed:4.0f} s  {answer['message']}")
-        try:
-            answer = context.plane.ask(verb, wait_seconds=1, **wanted)
-        except CommandError as error:
-            # The order stands whether we see it or not.
-            if (failures := failures + 1) > _MOST_FAILURES:
-                raise CommandError(f"order {context.order}: {error}", Exit.UNKNOWN) from error
-            sentence = f"nothing is seen of the order: {error}"
-            answer = {**answer, "progress": None, "message": sentence}
-            time.sleep(1.0)
-    if answer["outcome"] == "accepted":
-        stands = f"order {context.order} still stands: {answer['message']}"
-        context.show({**answer, "message": stands})
-        return Exit.TIMEOUT if options["wait"] else Exit.OK
-    context.order = ""
-    context.show(answer)
-    if answer["outcome"] == "moved" and was_ok:
-        until = min(time.monotonic() + _CALM_SECONDS, began + seconds)
-        _wait_until_ok(context.plane, wanted["cluster"], until)
-    return _EXITS[answer["outcome"]]
-
-
-def _wait_until_ok(plane: ControlPlane, cluster: str, until: float) -> None:
-    """A script's next command should find the cluster as well as this one did."""
-    good_looks = 0
-    with contextlib.suppress(CommandError):
-        while time.monotonic() < until and good_looks < _GOOD_LOOKS:
-            time.sleep(1.0)
-            answer = plane.ask("status", cluster=cluster)
-            is_ready = all(address["failover"] == "yes" for address in answer["addresses"])
-            good_looks = good_looks + 1 if is_ready and answer["state"] == "ok" else 0
-
-
-def _confirmed(context: Context, verb: str, options: Json) -> tuple[dict[str, Any], bool]:
-    """Shows the plan and asks; a dry run ends here. Gives the request, and whether all was ok."""
-    plane, name = context.plane, context.cluster(options["cluster"])
-    before = plane.ask("status", cluster=name)
-    address = _address(before, options["resource"])
-    if options["yes"] and not options["target"]:
-        # The same line typed twice would move it there and back.
-        raise CommandError("--yes needs --to NODE: nobody sees where it would go", Exit.USAGE)
-    wanted = {
-        "cluster": name,
-        "resource": address["resource"],
-        "target": options["target"] or _other_node(before, address),
-        "active_node": None if verb == "move-ip" else address["active_node"],
-    }
-    would, warning = _rehearse(plane, verb, wanted, force=options["force"])
-    if options["dry_run"] and context.wants_json:
-        context.show(would)
-    else:
-        _show_plan(context, before, address, would, warning)
-    if options["dry_run"]:
-        raise click.exceptions.Exit(Exit.OK)
-    needs = "--yes" if options["target"] else f"--yes --to {wanted['target']}"
-    context.confirm(f"Go on with this {verb}?", yes=options["yes"], needs=needs)
-    said = {"force": options["force"], "by": who(), "reason": options["reason"]}
-    return wanted | said, before["state"] == "ok"
-
-
-def _rehearse(
-    plane: ControlPlane, verb: str, wanted: Json, *, force: bool
-) -> tuple[dict[str, Any], str | None]:
-    """What the order would do, and what speaks against it where it is forced."""
-    try:
-        return plane.ask(verb, dry_run=True, **wanted), None
-    except CommandError as refused:
-        if not force or refused.status is not Exit.REFUSED:
-            raise
-        reason = refused.reason if isinstance(refused, ForceRequiredError) else str(refused)
-        return plane.ask(verb, dry_run=True, force=True, **wanted), reason
-
-
-def _show_plan(
-    context: Context, before: Json, address: Json, would: Json, warning: str | None
-) -> None:
-    """What is true now and what would happen, above the question."""
-    context.tell(f"Cluster {before['cluster']}, stack {context.plane.where}")
-    for problem in (each for each in before["problems"] if not each["cause"]):
-        said = f"{problem['message']} {problem['details']}"
-        context.tell(said, output.COLOURS.get(problem["severity"], ""))
-    since = f", for {output.age(since_ms)}" if (since_ms := address.get("since_ms")) else ""
-    context.tell(
-        f"Now: {output.named(address)} is on {address['active_node'] or 'no node'}{since}."
-    )
-    context.tell(f"Then: {would.get('plan', would['message'])}.")
-    if warning is not None:
-        context.tell(f"Forced, although {warning}.", output.COLOURS["critical"])
-    if address["state"] != "down":
-        context.tell("Open TCP connections to the address will break.")
-
-
-def _address(answer: Json, resource: str | None) -> Json:
-    """The address that is meant: of the named resource, or the only one."""
-    known: dict[str | None, Json] = {each["resource"]: each for each in answer["addresses"]}
-    if resource in known:
-        return known[resource]
-    if resource is None and len(known) == 1:
-        return next(iter(known.values()))
-    what = f"{answer['cluster']} has no {resource}" if resource else "say which --resource"
-    raise CommandError(f"{what}: it has {', '.join(map(str, known)) or 'no address'}", Exit.USAGE)
-
-
-def _other_node(answer: Json, address: Json) -> str:
-    """The only node beside the holder."""
-    others = [node["node"] for node in answer["nodes"] if node["node"] != address["active_node"]]
-    if len(others) == 1:
-        return str(others[0])
-    told = ", ".join(others) or "there is none"
-    raise CommandError(f"say which node it moves --to: {told}", Exit.USAGE)
-
-
-_WATCH_SECONDS = 2.0
-_STATUSES = "\n".join(f"  {status.value:<4} {says}" for status, says in MEANINGS.items())
-
-
-class InOrder(click.Group):
-    """Lists the commands in the order of their use, not of the alphabet."""
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        """The commands' names."""
-        del ctx
+    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
+        """Return the command names in the order in which the commands were added."""
         return list(self.commands)
 
 
+# "\b" stops Click from rewrapping the paragraph that follows.
 @click.group(
-    cls=InOrder,
+    cls=OrderedGroup,
     context_settings={"help_option_names": ["-h", "--help"]},
-    epilog=f"\b\nExit status:\n{_STATUSES}\n\nWithout CLUSTER, the only one is meant.",
+    epilog=f"\b\nExit status:\n{_EXIT_CODE_HELP}\n\nYou can omit [CLUSTER] if there is only one.",
 )
 @click.version_option(__version__, prog_name="eip-arbiter")
-@takes.global_options
+@options.global_options
 def cli() -> None:
-    """See which node has a floating IP, and move it: EIP Arbiter's clusters.
+    """Inspect EIP Arbiter clusters and move their floating IPs.
 
-    Begin with `list`, which has the worst cluster first.
+    Start with `list`, which shows the clusters with the most severe problems first.
     """
 
 
-def _watch(context: Context, look: Any, *, again: bool) -> Exit:
-    """Shows what `look` gives, once or until Ctrl-C."""
-    answer, picture, status = look()
-    if not again or context.wants_json:
-        context.show(answer, picture)
-        return Exit(status)
-    while not output.console().is_terminal:
-        context.show(answer, picture)
-        time.sleep(_WATCH_SECONDS)
-        answer, picture, status = look()
-    with Live(picture, console=output.console(), auto_refresh=False, screen=True) as live:
-        while True:
-            time.sleep(_WATCH_SECONDS)
-            try:
-                _, picture, status = look()
-            except CommandError as error:
-                picture = str(error)
-            live.update(picture, refresh=True)
+# Commands that inspect clusters
 
 
 @cli.command("list")
-@click.option("--limit", type=click.IntRange(1, 10_000), help="How many at the most.")
-@click.option("--watch", is_flag=True, help="Look again every two seconds.")
-@common
-def list_(context: Context, limit: int | None, watch: bool) -> Exit:
-    """All clusters, the worst first."""
+@click.option("--limit", type=click.IntRange(1, 10_000), help="Maximum number of clusters.")
+@_watch_option
+@common_options
+def list_clusters(context: Context, limit: int | None, watch: bool) -> ExitCode:
+    """List all clusters, with the most severe problems first."""
 
-    def look() -> tuple[Any, Any, Exit]:
-        answer = context.plane.ask("list", limit=limit)
-        states = {cluster["state"] for cluster in answer["clusters"]}
-        picture = output.clusters(answer) if states else NO_CLUSTER
-        return answer, picture, Exit.OK if states == {"ok"} else Exit.PROBLEMS
+    def query() -> tuple[Json, RenderableType, ExitCode]:
+        response = context.control_plane.send("list", limit=limit)
+        states = {cluster["state"] for cluster in response["clusters"]}
+        view = output.render_clusters(response) if states else options.NO_CLUSTERS_MESSAGE
+        return response, view, ExitCode.OK if states == {"ok"} else ExitCode.PROBLEMS
 
-    return _watch(context, look, again=watch)
-
-
-@cli.command()
-@takes.cluster_argument
-@click.option("--watch", is_flag=True, help="Look again every two seconds.")
-@common
-def status(context: Context, cluster: str | None, watch: bool) -> Exit:
-    """One cluster: its problems, addresses and nodes."""
-    name = context.cluster(cluster)
-
-    def look() -> tuple[Any, Any, Exit]:
-        answer = context.plane.ask("status", cluster=name)
-        is_ok = answer["state"] == "ok"
-        return answer, output.status(answer), Exit.OK if is_ok else Exit.PROBLEMS
-
-    return _watch(context, look, again=watch)
+    return _print_query(context, query, watch=watch)
 
 
 @cli.command()
-@takes.cluster_argument
-@click.option("--limit", type=click.IntRange(1, 100), help="How many lines; 20 unless you say.")
-@common
+@options.cluster_argument
+@_watch_option
+@common_options
+def status(context: Context, cluster: str | None, watch: bool) -> ExitCode:
+    """Show the problems, addresses and nodes of a cluster."""
+    cluster = context.resolve_cluster(cluster)
+
+    def query() -> tuple[Json, RenderableType, ExitCode]:
+        response = context.control_plane.send("status", cluster=cluster)
+        exit_code = ExitCode.OK if response["state"] == "ok" else ExitCode.PROBLEMS
+        return response, output.render_status(response), exit_code
+
+    return _print_query(context, query, watch=watch)
+
+
+def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
+    """Print the result of a query once, or repeatedly until Ctrl-C if `watch` is set.
+
+    With --json, the result is always printed only once.
+    """
+    response, view, exit_code = query()
+    if not watch or context.is_json_output:
+        context.print_result(response, view)
+        return exit_code
+    # A pipe or file cannot be redrawn, so append each result instead.
+    while not output.create_console().is_terminal:
+        context.print_result(response, view)
+        time.sleep(_WATCH_INTERVAL_SECONDS)
+        response, view, _ = query()
+    with Live(view, console=output.create_console(), auto_refresh=False, screen=True) as live:
+        while True:
+            time.sleep(_WATCH_INTERVAL_SECONDS)
+            try:
+                _, view, _ = query()
+            except CommandError as error:
+                view = str(error)
+            live.update(view, refresh=True)
+
+
+@cli.command()
+@options.cluster_argument
+@click.option("--limit", type=click.IntRange(1, 100), help="Maximum number of entries.")
+@common_options
 def history(context: Context, cluster: str | None, limit: int | None) -> None:
-    """What moved or was refused, and why."""
-    answer = context.plane.ask("history", cluster=context.cluster(cluster), limit=limit)
-    context.show(answer, output.history(answer))
+    """Show recent moves and refusals, with their reasons."""
+    cluster = context.resolve_cluster(cluster)
+    response = context.control_plane.send("history", cluster=cluster, limit=limit)
+    context.print_result(response, output.render_history(response))
 
 
 @cli.command()
-@takes.cluster_argument
-@click.option("--node", help="The node that would fail; left out: the active one.")
-@common
-def plan(context: Context, cluster: str | None, node: str | None) -> Exit:
-    """What would happen if a node failed now."""
-    name = context.cluster(cluster)
+@options.cluster_argument
+@click.option("--node", help="Node whose failure to simulate. Defaults to the active node.")
+@common_options
+def plan(context: Context, cluster: str | None, node: str | None) -> ExitCode:
+    """Show what would happen if a node failed now."""
+    cluster = context.resolve_cluster(cluster)
     if node is None:
-        holders = {a["active_node"] for a in context.plane.ask("status", cluster=name)["addresses"]}
-        if len(holders) != 1 or None in holders:
-            told = ", ".join(sorted(holder for holder in holders if holder)) or "none now"
-            raise CommandError(f"say which --node would fail (the active ones: {told})", Exit.USAGE)
-        node = str(holders.pop())
-    answer = context.plane.ask("plan", cluster=name, node=node)
-    context.show(answer, output.plan(answer))
-    is_covered = all(a["to"] or a["from"] != answer["node"] for a in answer["addresses"])
-    return Exit.OK if is_covered else Exit.PROBLEMS
+        addresses = context.control_plane.send("status", cluster=cluster)["addresses"]
+        active_nodes = {address["active_node"] for address in addresses}
+        if len(active_nodes) != 1 or None in active_nodes:
+            names = ", ".join(sorted(filter(None, active_nodes))) or "none"
+            raise CommandError(f"Specify a node with --node. Active nodes: {names}", ExitCode.USAGE)
+        node = str(active_nodes.pop())
+    response = context.control_plane.send("plan", cluster=cluster, node=node)
+    context.print_result(response, output.render_plan(response))
+    affected = [address for address in response["addresses"] if address["from"] == response["node"]]
+    return ExitCode.OK if all(address["to"] for address in affected) else ExitCode.PROBLEMS
 
 
 @cli.command()
-@takes.cluster_argument
-@common
-def doctor(context: Context, cluster: str | None) -> Exit:
+@options.cluster_argument
+@common_options
+def doctor(context: Context, cluster: str | None) -> ExitCode:
     """Check everything that a failover needs."""
-    answer = context.plane.ask("doctor", cluster=context.cluster(cluster))
-    context.show(answer, output.checks(answer))
-    return Exit.OK if all(check["ok"] for check in answer["checks"]) else Exit.PROBLEMS
+    response = context.control_plane.send("doctor", cluster=context.resolve_cluster(cluster))
+    context.print_result(response, output.render_doctor(response))
+    return ExitCode.OK if all(check["ok"] for check in response["checks"]) else ExitCode.PROBLEMS
 
 
-for each in (switchover, failover, move_ip, cancel):
-    cli.add_command(each)
-
-
-@cli.command()
-@takes.cluster_argument
-@click.option("--minutes", type=click.IntRange(1, 10_080), help="For so long; 60 unless you say.")
-@click.option("--until", help="Until a time instead, such as 2026-11-22T23:00:00Z.")
-@takes.reason_option
-@common
-def pause(context: Context, /, cluster: str | None, minutes: int | None, **asked: Any) -> None:
-    """Stop automatic failover for a while."""
-    asked["minutes"] = minutes or (None if asked["until"] else 60)
-    context.show(context.plane.ask("pause", cluster=context.cluster(cluster), by=who(), **asked))
+# Commands that move an address. Each shows what would happen and then asks for confirmation.
 
 
 @cli.command()
-@takes.cluster_argument
-@takes.yes_option
-@takes.reason_option
-@common
+@_failover_options
+def switchover(context: Context, /, **arguments: Any) -> ExitCode:
+    """Move a service and its floating IP to another node.
+
+    The service is stopped only after EC2 and Pacemaker on the target node have confirmed that the
+    move would work.
+    """
+    return _run_failover(context, "switchover", arguments)
+
+
+@cli.command()
+@_failover_options
+def failover(context: Context, /, **arguments: Any) -> ExitCode:
+    """Move a service and its floating IP (same as switchover).
+
+    Both commands also work during a split-brain and when the active node is unreachable.
+    """
+    return _run_failover(context, "failover", arguments)
+
+
+@cli.command()
+@click.option("--force", is_flag=True, help="Allow a target that automatic failover would skip.")
+@_move_options
+def move_ip(context: Context, /, **arguments: Any) -> ExitCode:
+    """Move only the floating IP, for a service outside Pacemaker."""
+    request, _ = _confirm_move(context, "move-ip", arguments)
+    response = context.control_plane.send("move-ip", **request)
+    context.print_result(response)
+    return _EXIT_CODES[response["outcome"]]
+
+
+@cli.command()
+@options.cluster_argument
+@click.option("--request", help="Cancel only the request with this ID.")
+@options.resource_option
+@options.yes_option
+@options.reason_option
+@common_options
+def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -> None:
+    """Cancel a pending switchover or failover."""
+    cluster = context.resolve_cluster(cluster)
+    cluster_status = context.control_plane.send("status", cluster=cluster)
+    address = _select_address(cluster_status, fields["resource"])
+    label = output.format_address(address)
+    if not (pending := address["request"]):
+        raise CommandError(f"No failover request is pending for {label}", ExitCode.REFUSED)
+    details = f"{pending['id']}, expires at {output.format_time(pending['until'])}"
+    context.confirm(f"Cancel the failover of {label} to {pending['target']} ({details})?", yes=yes)
+    # Send the ID from the prompt, so that a newer request from another operator is not canceled.
+    fields |= {"resource": address["resource"], "request": fields["request"] or pending["id"]}
+    _send_change(context, "cancel", cluster, **fields)
+
+
+def _run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
+    """Confirm and submit a failover request, then print its progress until it ends or times out.
+
+    Args:
+        context: The state of this CLI invocation.
+        action: "switchover" or "failover".
+        arguments: The command's parsed arguments and options, by name.
+    """
+    request, was_healthy = _confirm_move(context, action, arguments)
+    request["request_id"] = context.request_id = f"{action}-{uuid.uuid4().hex[:12]}"
+    started_at = time.monotonic()
+    failures = 0
+    last_progress: object = _NO_PROGRESS_PRINTED
+    response = context.control_plane.send(action, wait_seconds=0, **request)
+    timeout = arguments["timeout"] if arguments["wait"] else 0
+    # The outcome "accepted" means that the request is still pending.
+    while (
+        response["outcome"] == "accepted" and (elapsed := time.monotonic() - started_at) < timeout
+    ):
+        if response.get("progress") != last_progress:
+            last_progress = response.get("progress")
+            print_notice(f"{elapsed:4.0f} s  {response['message']}")
+        try:
+            # Sending the same request ID again only polls the existing request.
+            response = context.control_plane.send(action, wait_seconds=1, **request)
+        except CommandError as error:
+            # A failed poll does not cancel the request, so keep polling.
+            message = f"Cannot check failover request {context.request_id}: {error}"
+            if (failures := failures + 1) > _MAX_POLL_FAILURES:
+                raise CommandError(message, ExitCode.UNKNOWN) from error
+            response = {**response, "progress": None, "message": message}
+            time.sleep(1.0)
+    if response["outcome"] == "accepted":
+        message = f"Failover request {context.request_id} is still pending: {response['message']}"
+        context.print_result({**response, "message": message})
+        return ExitCode.TIMEOUT if arguments["wait"] else ExitCode.OK
+    context.request_id = ""
+    context.print_result(response)
+    if response["outcome"] == "moved" and was_healthy:
+        deadline = min(time.monotonic() + _SETTLE_TIMEOUT_SECONDS, started_at + timeout)
+        _wait_until_healthy(context.control_plane, request["cluster"], deadline)
+    return _EXIT_CODES[response["outcome"]]
+
+
+def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> None:
+    """Wait until the cluster is healthy and ready for another failover.
+
+    Without this wait, the next command in a script could find the cluster temporarily at risk. The
+    wait also ends if a poll fails, or at `deadline`, which is a `time.monotonic()` value.
+    """
+    healthy_polls = 0
+    with contextlib.suppress(CommandError):
+        while time.monotonic() < deadline and healthy_polls < _REQUIRED_HEALTHY_POLLS:
+            time.sleep(1.0)
+            response = control_plane.send("status", cluster=cluster)
+            is_ready = all(address["failover"] == "yes" for address in response["addresses"])
+            healthy_polls = healthy_polls + 1 if is_ready and response["state"] == "ok" else 0
+
+
+def _confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[str, Any], bool]:
+    """Show what a move would do and ask for confirmation. With --dry-run, exit instead of asking.
+
+    Returns:
+        The fields of the request to send, and whether the cluster is healthy before the move.
+
+    Raises:
+        CommandError: The arguments are ambiguous, the arbiter refuses, or the user declines.
+    """
+    cluster = context.resolve_cluster(arguments["cluster"])
+    cluster_status = context.control_plane.send("status", cluster=cluster)
+    address = _select_address(cluster_status, arguments["resource"])
+    if arguments["yes"] and not arguments["target"]:
+        # Otherwise, running the same command twice would move the address away and back again.
+        message = "--yes requires --to NODE, because you cannot confirm the target at a prompt"
+        raise CommandError(message, ExitCode.USAGE)
+    request = {
+        "cluster": cluster,
+        "resource": address["resource"],
+        "target": arguments["target"] or _select_target(cluster_status, address),
+        # The arbiter refuses the failover if the active node has changed in the meantime.
+        "active_node": None if action == "move-ip" else address["active_node"],
+    }
+    preview, warning = _preview_move(context, action, request, force=arguments["force"])
+    if arguments["dry_run"] and context.is_json_output:
+        context.print_result(preview)
+    else:
+        _print_preview(context, cluster_status, address, preview, warning)
+    if arguments["dry_run"]:
+        raise click.exceptions.Exit(ExitCode.OK)
+    skip_options = "--yes" if arguments["target"] else f"--yes --to {request['target']}"
+    context.confirm(f"Proceed with this {action}?", yes=arguments["yes"], skip_options=skip_options)
+    request.update(force=arguments["force"], by=get_operator_name(), reason=arguments["reason"])
+    return request, cluster_status["state"] == "ok"
+
+
+def _preview_move(
+    context: Context, action: str, request: Json, *, force: bool
+) -> tuple[Json, str | None]:
+    """Send the request as a dry run.
+
+    The first attempt never uses `force`, so that the user learns what --force would override.
+
+    Returns:
+        The response, and the reason for the refusal that `force` overrides, or None.
+    """
+    try:
+        return context.control_plane.send(action, dry_run=True, **request), None
+    except CommandError as error:
+        if not force or error.exit_code is not ExitCode.REFUSED:
+            raise
+        reason = error.reason if isinstance(error, client.ForceRequiredError) else str(error)
+        return context.control_plane.send(action, dry_run=True, force=True, **request), reason
+
+
+def _print_preview(
+    context: Context, cluster_status: Json, address: Json, preview: Json, warning: str | None
+) -> None:
+    """Print the cluster's current state and the effect of a move on stderr.
+
+    Args:
+        context: The state of this CLI invocation.
+        cluster_status: The `status` response for the cluster.
+        address: The address to move, from `cluster_status`.
+        preview: The response to the dry run.
+        warning: The reason for the refusal that --force overrides, or None.
+    """
+    print_notice(f"Cluster {cluster_status['cluster']}, stack {context.control_plane.description}")
+    # Show only root causes, and omit the problems that result from them.
+    for problem in (problem for problem in cluster_status["problems"] if not problem["cause"]):
+        style = output.SEVERITY_STYLES.get(problem["severity"], "")
+        print_notice(f"{problem['message']} {problem['details']}", style)
+    since = f", for {output.format_age(address['since_ms'])}" if address.get("since_ms") else ""
+    active_node = address["active_node"] or "no node"
+    print_notice(f"Now: {output.format_address(address)} is on {active_node}{since}.")
+    print_notice(f"Then: {preview.get('plan', preview['message'])}.")
+    if warning is not None:
+        print_notice(f"Forced despite this check: {warning}.", output.SEVERITY_STYLES["critical"])
+    if address["state"] != "down":
+        print_notice("Open TCP connections to the address will break.")
+
+
+def _select_address(cluster_status: Json, resource: str | None) -> Json:
+    """Return the address of a Pacemaker resource, or the only address if `resource` is None.
+
+    Raises:
+        CommandError: The resource is unknown, or the cluster does not have exactly one address.
+    """
+    addresses: dict[str, Json] = {item["resource"]: item for item in cluster_status["addresses"]}
+    if resource in addresses:
+        return addresses[resource]
+    if resource is None and len(addresses) == 1:
+        return next(iter(addresses.values()))
+    problem = f"Unknown resource {resource}" if resource else "Specify a resource with --resource"
+    names = ", ".join(addresses) or "none"
+    raise CommandError(f"{problem}. Resources in this cluster: {names}", ExitCode.USAGE)
+
+
+def _select_target(cluster_status: Json, address: Json) -> str:
+    """Return the name of the only node other than the address's active node.
+
+    Raises:
+        CommandError: The cluster has no other node, or has several.
+    """
+    names: list[str] = [node["node"] for node in cluster_status["nodes"]]
+    candidates = [name for name in names if name != address["active_node"]]
+    if len(candidates) == 1:
+        return candidates[0]
+    message = f"Specify the target node with --to. Candidates: {', '.join(candidates) or 'none'}"
+    raise CommandError(message, ExitCode.USAGE)
+
+
+# Maintenance and setup commands
+
+
+def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> None:
+    """Send a request that changes a cluster, with the operator's name, and print the response."""
+    response = context.control_plane.send(action, cluster=cluster, by=get_operator_name(), **fields)
+    context.print_result(response)
+
+
+@cli.command()
+@options.cluster_argument
+@click.option("--minutes", type=click.IntRange(1, 10_080), help="Pause duration.")
+@_until_option
+@options.reason_option
+@common_options
+def pause(context: Context, /, cluster: str | None, minutes: int | None, **fields: Any) -> None:
+    """Pause automatic failover for a limited time."""
+    minutes = minutes or (None if fields["until"] else 60)
+    _send_change(context, "pause", context.resolve_cluster(cluster), minutes=minutes, **fields)
+
+
+@cli.command()
+@options.cluster_argument
+@options.yes_option
+@options.reason_option
+@common_options
 def resume(context: Context, cluster: str | None, yes: bool, reason: str | None) -> None:
-    """End a pause; what it held back happens now."""
-    name = context.cluster(cluster)
-    context.confirm(f"End the pause of {name}? An address may move now.", yes=yes)
-    context.show(context.plane.ask("resume", cluster=name, by=who(), reason=reason))
+    """Resume automatic failover after a pause.
+
+    If the pause prevented a failover, that failover happens immediately.
+    """
+    cluster = context.resolve_cluster(cluster)
+    context.confirm(f"Resume automatic failover for {cluster}? An address may move now.", yes=yes)
+    _send_change(context, "resume", cluster, reason=reason)
 
 
 @cli.command()
 @click.argument("problem")
-@click.option(
-    "--days", type=click.IntRange(1, 90), default=1, help="For so long; 1 unless you say."
-)
-@click.option("--until", help="Until a time instead, such as 2026-11-22T23:00:00Z.")
-@click.option("--end", is_flag=True, help="Tell people of it again.")
-@takes.reason_option
-@common
-def silence(context: Context, /, problem: str, days: int, end: bool, **asked: Any) -> None:
-    """Send no alerts for a known problem, such as web/eip/down."""
-    asked |= {"end": end, "minutes": None if end or asked["until"] else days * 24 * 60}
+@click.option("--days", type=click.IntRange(1, 90), default=1, help="Silence duration.")
+@_until_option
+@click.option("--end", is_flag=True, help="End the silence.")
+@options.reason_option
+@common_options
+def silence(context: Context, /, problem: str, days: int, **fields: Any) -> None:
+    """Suppress the alerts for a known problem.
+
+    PROBLEM is the key that `list` and `status` show after each problem, such as web/eip/down.
+    """
+    minutes = None if fields["end"] or fields["until"] else days * 24 * 60
     cluster = problem.partition("/")[0]
-    context.show(context.plane.ask("silence", cluster=cluster, problem=problem, by=who(), **asked))
+    _send_change(context, "silence", cluster, problem=problem, minutes=minutes, **fields)
 
 
 @cli.command()
-@click.argument("cluster", shell_complete=complete_cluster)
+@click.argument("cluster", shell_complete=options.complete_cluster)
 @click.argument("node")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask, even if the node still reports.")
-@takes.reason_option
-@common
+@click.option("-y", "--yes", is_flag=True, help="Do not prompt, even if the node still reports.")
+@options.reason_option
+@common_options
 def remove_node(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
-    """Remove a node that has left permanently."""
-    nodes = context.plane.ask("status", cluster=cluster)["nodes"]
-    if any(node in (n["node"], n["instance"]) and n.get("silent") is False for n in nodes):
-        context.confirm(f"{node} still reports, and cannot take over meanwhile. Go on?", yes=yes)
-    context.show(
-        context.plane.ask("remove-node", cluster=cluster, node=node, by=who(), reason=reason)
-    )
+    """Remove a node that has left the cluster permanently.
+
+    NODE is a Pacemaker node name or an instance ID.
+    """
+    nodes = context.control_plane.send("status", cluster=cluster)["nodes"]
+    matches = [item for item in nodes if node in (item["node"], item["instance"])]
+    # A node that has never reported has no "silent" field.
+    if any(match.get("silent") is False for match in matches):
+        warning = f"{node} is still reporting. It cannot take over until it registers again."
+        context.confirm(f"{warning} Remove it anyway?", yes=yes)
+    _send_change(context, "remove-node", cluster, node=node, reason=reason)
 
 
-cli.add_command(join)
-cli.add_command(leave)
+cli.add_command(onboarding.join)
+cli.add_command(onboarding.leave)
 
 
 @cli.command()
-@common
+@common_options
 def dashboard(context: Context) -> None:
-    """Print the dashboard's URL."""
-    url = context.plane.outputs["DashboardUrl"]
-    if context.wants_json:
-        context.show({"outcome": "ok", "url": url, "message": url})
+    """Print the URL of the CloudWatch dashboard."""
+    url = context.control_plane.outputs["DashboardUrl"]
+    if context.is_json_output:
+        context.print_result({"outcome": "ok", "url": url, "message": url})
     else:
-        click.echo(url)  # on one line, however narrow the terminal is
+        click.echo(url)  # Unlike print_result, this does not wrap the URL in a narrow terminal.
 
 
 @cli.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
-    """Print the completion for your shell."""
-    made = get_completion_class(shell)
-    if made is not None:
-        click.echo(made(cli, {}, "eip-arbiter", "_EIP_ARBITER_COMPLETE").source())
+    """Print the completion script for a shell."""
+    if completion_class := get_completion_class(shell):
+        click.echo(completion_class(cli, {}, "eip-arbiter", "_EIP_ARBITER_COMPLETE").source())

@@ -1,4 +1,12 @@
-"""Brings the agent's installer to the nodes: by Systems Manager, by a pasted line, or as a file."""
+"""Builds the node agent's installer and delivers it to the nodes, for the `join` command.
+
+The agent is the daemon that runs on each node (an EC2 instance). Its installer is a single file
+that contains the agent in the same version as this CLI. There are three delivery methods:
+
+- The CLI uploads the installer to S3, and Systems Manager downloads and runs it on each node.
+- The CLI uploads the installer to S3, and prints a command for the user to paste on each node.
+- The CLI saves the installer to a local file, which the user copies to each node.
+"""
 
 from __future__ import annotations
 
@@ -14,40 +22,29 @@ from typing import Any
 import click
 
 from eip_arbiter_cli import __version__
-from eip_arbiter_cli.account import PREFIX, Account, DeniedError, Described, named, refused
-from eip_arbiter_cli.client import CommandError, Exit, told
+from eip_arbiter_cli.account import (
+    TAG_PREFIX,
+    AccessDeniedError,
+    Account,
+    Ec2Object,
+    format_instance,
+)
+from eip_arbiter_cli.client import CommandError, ExitCode, translate_aws_errors
 
-# The agent of this command's own version, as one file that installs it on a node.
-
-_HERE = Path(__file__).resolve().parent
-
-
-def installer(settings: Mapping[str, str]) -> bytes:
-    """A file for root to run with `sh FILE`: it installs the agent, with these settings.
-
-    The file is binary, and cannot be piped into a shell. It checks the settings on the node,
-    before it changes anything. Equal settings give equal bytes.
-    """
-    words = shlex.join(f"{name}={value}" for name, value in sorted(settings.items()))
-    first, _, rest = _single_file().partition(b"\n")
-    return b"\n".join([first, f'set -- {words} "$@"'.encode(), rest])
-
-
-def _single_file() -> bytes:
-    """A wheel has it (see setup.py); a checkout makes it."""
-    if (_HERE / "eip-agent.sh").exists():
-        return (_HERE / "eip-agent.sh").read_bytes()
-    build = runpy.run_path(str(_HERE.parents[2] / "node_agent/packaging/layout.py"))
-    return bytes(build["single_file"](__version__))
-
-
-# The S3 bucket from which the nodes download the agent's installer.
-#
-# `join` changes only a bucket that it created. The proof is a tag that `CreateBucket` sets in the
-# same call, so an interrupted run cannot leave an untagged bucket behind.
-
-_OWNER_TAG = {"Key": f"{PREFIX}created-by", "Value": "join"}
+URL_EXPIRY_SECONDS = 3600
+"""How long the presigned URL is valid, which is the time that the user has to paste the command."""
+INSTALL_TIMEOUT_SECONDS = 300
+"""How long to wait for one node. Systems Manager gets 60 s for delivery and 240 s for execution."""
+POLL_INTERVAL_SECONDS = 1.0
+"""How often to poll Systems Manager for the result of an installation."""
+_IN_PROGRESS_STATUSES = ("Pending", "InProgress", "Delayed", "Cancelling")
+"""The statuses of a Systems Manager command that has not finished."""
+_PACKAGE_DIR = Path(__file__).resolve().parent
+"""The directory of this package, which contains the installer if the CLI came from a wheel."""
+_OWNER_TAG = {"Key": f"{TAG_PREFIX}created-by", "Value": "join"}
+"""The bucket tag that proves that `join` created the bucket."""
 _KEY_PREFIX = "eip-agent-installers/"
+"""The prefix of the S3 keys of all installers."""
 _EXPIRY_RULE = {
     "ID": "expire-eip-agent-installers",
     "Status": "Enabled",
@@ -56,105 +53,41 @@ _EXPIRY_RULE = {
     # Some organizations enable versioning on every bucket.
     "NoncurrentVersionExpiration": {"NoncurrentDays": 1},
 }
-_ALTERNATIVE = "To install without S3, add: --save FILE"
+"""The S3 lifecycle rule that deletes installers after one day."""
+_SAVE_HINT = "To install without S3, pass --save FILE."
+"""The remediation that follows each error about the bucket."""
 
 
-@dataclass(frozen=True)
-class InstallerBucket:
-    """The installer bucket of one account and region.
+def build_installer(settings: Mapping[str, str]) -> bytes:
+    """Return an installer that configures the agent with the given settings.
 
-    Attributes:
-        account: The account that must own the bucket.
+    Run the installer as root with `sh FILE`. It contains binary data, so it cannot be piped into a
+    shell. The installer validates the settings on the node before it changes anything. The same
+    settings always produce the same bytes.
     """
-
-    account: Account
-
-    @property
-    def name(self) -> str:
-        """The bucket's name."""
-        return f"eip-arbiter-installer-{self._account_id}-{self._region}"
-
-    def verify_ownership(self) -> bool:
-        """Return True if `join` created the bucket, and False if the bucket does not exist.
-
-        Raises:
-            CommandError: The bucket exists but `join` did not create it, or access is denied.
-        """
-        found = self._call("get_bucket_tagging", unless="NoSuchBucket", empty_if="NoSuchTagSet")
-        if found is not None and _OWNER_TAG not in found.get("TagSet", []):
-            raise refused(
-                f"The bucket {self.name} already exists, and `join` does not change a bucket that "
-                f"it did not create. {_ALTERNATIVE}"
-            )
-        return found is not None
-
-    def upload(self, file_name: str, content: bytes) -> str:
-        """Upload a file that expires after one day, and return its key."""
-        # Check again, because the confirmation prompt may have been open for a long time. In
-        # us-east-1, CreateBucket succeeds for an existing bucket and resets its ACL.
-        if not self.verify_ownership():
-            self._create()
-        self._ensure_expiry_rule()
-        key = _KEY_PREFIX + file_name
-        # Upload every time, because an older copy may be about to expire.
-        self._call("put_object", Key=key, Body=content)
-        # The link has the operator's permissions. Failing here is better than failing on a node.
-        self._call("get_object", Key=key, Range="bytes=0-0")["Body"].close()
-        return key
-
-    @property
-    def _account_id(self) -> str:
-        return str(self.account.policy.split(":")[4])
-
-    @property
-    def _region(self) -> str:
-        return str(self.account.context.plane.region_name)
-
-    def _create(self) -> None:
-        configuration: dict[str, Any] = {"Tags": [_OWNER_TAG]}
-        if self._region != "us-east-1":
-            configuration["LocationConstraint"] = self._region
-        try:
-            created = self.account.call(
-                "s3",
-                "create_bucket",
-                unless="BucketAlreadyOwnedByYou",
-                Bucket=self.name,
-                CreateBucketConfiguration=configuration,
-            )
-        except DeniedError as error:
-            message = f"{error} or s3:TagResource. {_ALTERNATIVE}"
-            raise CommandError(message, error.status) from error
-        if created is None:
-            self.verify_ownership()
-
-    def _ensure_expiry_rule(self) -> None:
-        """Add the expiry rule. S3 replaces the whole configuration, so resend the other rules."""
-        found = self._call(
-            "get_bucket_lifecycle_configuration", empty_if="NoSuchLifecycleConfiguration"
-        )
-        rules = found.get("Rules", [])
-        if _EXPIRY_RULE not in rules:
-            others = [rule for rule in rules if rule.get("ID") != _EXPIRY_RULE["ID"]]
-            configuration = {"Rules": [*others, _EXPIRY_RULE]}
-            self._call("put_bucket_lifecycle_configuration", LifecycleConfiguration=configuration)
-
-    def _call(self, operation: str, **parameters: Any) -> Any:
-        """Call S3. Any account can take a bucket name, so each call names the expected owner."""
-        parameters.update(Bucket=self.name, ExpectedBucketOwner=self._account_id)
-        try:
-            return self.account.call("s3", operation, **parameters)
-        except DeniedError as error:
-            message = f"{error}, or another account owns the bucket {self.name}. {_ALTERNATIVE}"
-            raise CommandError(message, error.status) from error
+    arguments = shlex.join(f"{name}={value}" for name, value in sorted(settings.items()))
+    first_line, _, body = _load_base_installer().partition(b"\n")
+    # `set --` inserts the settings before the script's own command-line arguments.
+    return b"\n".join([first_line, f'set -- {arguments} "$@"'.encode(), body])
 
 
-LINK_SECONDS, NODE_SECONDS, POLL_SECONDS = 3600, 300, 1.0
-_UNDER_WAY = ("Pending", "InProgress", "Delayed", "Cancelling")
+def _load_base_installer() -> bytes:
+    """Return the installer without settings.
+
+    A wheel contains the file (see setup.py). In a Git checkout, build it from the agent's sources.
+    """
+    if (_PACKAGE_DIR / "eip-agent.sh").exists():
+        return (_PACKAGE_DIR / "eip-agent.sh").read_bytes()
+    build_script = runpy.run_path(str(_PACKAGE_DIR.parents[2] / "node_agent/packaging/layout.py"))
+    return bytes(build_script["single_file"](__version__))
 
 
-def line_for(url: str, sha256: str) -> str:
-    """Root downloads it into a folder of its own, so nobody changes it after the check."""
+def _build_install_command(url: str, sha256: str) -> str:
+    """Return a shell command that downloads the installer, verifies its checksum and runs it.
+
+    The command downloads the file as root into a private temporary directory, so that no other
+    user can replace the file after the checksum is verified.
+    """
     steps = (
         'set -e; d=$(mktemp -d); trap "rm -rf $d" EXIT',
         f'curl -fsS --connect-timeout 10 -m 120 -o $d/agent "{url}"',
@@ -164,108 +97,213 @@ def line_for(url: str, sha256: str) -> str:
     return f"$([ $(id -u) = 0 ] || echo sudo) sh -c {shlex.quote('; '.join(steps))}"
 
 
+class InstallerBucket:
+    """The S3 bucket from which the nodes of one account and region download the installer.
+
+    `join` changes only a bucket that it created. The proof is a tag that `CreateBucket` sets in the
+    same call, so an interrupted run cannot leave an untagged bucket behind.
+
+    Attributes:
+        account: The account that must own the bucket.
+        name: The name of the bucket.
+    """
+
+    def __init__(self, account: Account) -> None:
+        self.account = account
+        self._account_id = account.node_policy_arn.split(":")[4]
+        self._region = account.control_plane.region_name
+        self.name = f"eip-arbiter-installer-{self._account_id}-{self._region}"
+
+    def verify_ownership(self) -> bool:
+        """Return True if `join` created the bucket, and False if the bucket does not exist.
+
+        Raises:
+            CommandError: The bucket exists but `join` did not create it, or access is denied.
+        """
+        response = self._call("get_bucket_tagging", none_if="NoSuchBucket", empty_if="NoSuchTagSet")
+        if response is not None and _OWNER_TAG not in response.get("TagSet", []):
+            problem = f"Bucket {self.name} exists, but `join` did not create it and will not use it"
+            raise CommandError(f"{problem}. {_SAVE_HINT}", ExitCode.REFUSED)
+        return response is not None
+
+    def upload(self, file_name: str, content: bytes) -> str:
+        """Upload a file that expires after one day, and return a presigned URL to download it."""
+        # Check again, because the confirmation prompt may have been open for a long time. In
+        # us-east-1, CreateBucket succeeds for an existing bucket and resets its ACL.
+        if not self.verify_ownership():
+            self._create()
+        self._ensure_expiry_rule()
+        key = _KEY_PREFIX + file_name
+        # Upload every time, because an older copy may be about to expire.
+        self._call("put_object", Key=key, Body=content)
+        # A presigned URL has the permissions of the user who signs it. Test the download now, so
+        # that a missing permission fails here and not on a node.
+        self._call("get_object", Key=key, Range="bytes=0-0")["Body"].close()
+        # The dual-stack host name works for IPv6-only nodes and also through a gateway endpoint.
+        s3_config = {"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"}
+        signer = self.account.control_plane.create_client(
+            "s3", signature_version="s3v4", use_dualstack_endpoint=True, s3=s3_config
+        )
+        params = {"Bucket": self.name, "Key": key}
+        with translate_aws_errors():
+            return str(signer.generate_presigned_url("get_object", params, URL_EXPIRY_SECONDS))
+
+    def _create(self) -> None:
+        """Create the bucket with the tag that marks it as created by `join`."""
+        configuration: dict[str, Any] = {"Tags": [_OWNER_TAG]}
+        # S3 rejects us-east-1 as a location constraint.
+        if self._region != "us-east-1":
+            configuration["LocationConstraint"] = self._region
+        params = {"Bucket": self.name, "CreateBucketConfiguration": configuration}
+        try:
+            response = self.account.call(
+                "s3", "create_bucket", none_if="BucketAlreadyOwnedByYou", **params
+            )
+        except AccessDeniedError as error:
+            message = f"{error} or s3:TagResource. {_SAVE_HINT}"
+            raise CommandError(message, error.exit_code) from error
+        if response is None:  # The bucket was created after the last check.
+            self.verify_ownership()
+
+    def _ensure_expiry_rule(self) -> None:
+        """Add the expiry rule. S3 replaces the whole configuration, so resend the other rules."""
+        not_found = "NoSuchLifecycleConfiguration"
+        response = self._call("get_bucket_lifecycle_configuration", empty_if=not_found)
+        rules = response.get("Rules", [])
+        if _EXPIRY_RULE not in rules:
+            other_rules = [rule for rule in rules if rule.get("ID") != _EXPIRY_RULE["ID"]]
+            configuration = {"Rules": [*other_rules, _EXPIRY_RULE]}
+            self._call("put_bucket_lifecycle_configuration", LifecycleConfiguration=configuration)
+
+    def _call(self, operation: str, **params: Any) -> Any:
+        """Call S3 with the expected owner, because any account could have taken the bucket name."""
+        params.update(Bucket=self.name, ExpectedBucketOwner=self._account_id)
+        try:
+            return self.account.call("s3", operation, **params)
+        except AccessDeniedError as error:
+            message = f"{error}, or another account owns the bucket {self.name}. {_SAVE_HINT}"
+            raise CommandError(message, error.exit_code) from error
+
+
 @dataclass
 class Delivery:
-    """`save`: the file that the operator copies to the nodes, in place of S3."""
+    """Delivers the installer to the nodes of a cluster. Call `plan` first, and then `deliver`.
+
+    Attributes:
+        account: The account that contains the nodes.
+        nodes: The cluster's instances.
+        save_path: The local file to write the installer to, or None to upload the installer to S3.
+        _ssm_nodes: The nodes that are online in Systems Manager. `plan` sets this field.
+    """
 
     account: Account
-    nodes: Sequence[Described]
-    save: Path | None
-    _managed: list[Described] = field(default_factory=list)
-
-    @property
-    def _bucket(self) -> InstallerBucket:
-        return InstallerBucket(self.account)
+    nodes: Sequence[Ec2Object]
+    save_path: Path | None
+    _ssm_nodes: list[Ec2Object] = field(default_factory=list)
 
     def plan(self, *, paste: bool) -> list[str]:
-        """Finds the nodes that Systems Manager reaches; returns what `deliver` will do."""
+        """Choose each node's delivery method, and return lines that describe what `deliver` does.
+
+        If `paste` is True, Systems Manager is not used, and the user pastes a command on each node.
+        """
         agent = f"eip-agent {__version__}"
-        if self.save:
-            return [f"  write the installer of {agent} to {self.save}"]
-        self._bucket.verify_ownership()
-        lines = [f"  keep {agent} for a day in your private bucket {self._bucket.name}"]
-        ids = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
-        call, found = self.account.call, {}
+        if self.save_path:
+            return [f"  write the {agent} installer to {self.save_path}"]
+        bucket = InstallerBucket(self.account)
+        bucket.verify_ownership()
+        steps = [f"  store {agent} for one day in your private bucket {bucket.name}"]
+        filters = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
+        response = {}
         try:
             if not paste:
-                found = call("ssm", "describe_instance_information", Filters=ids)
-        except DeniedError as error:
-            lines.append(f"  do without Systems Manager: {error}")
-        known = found.get("InstanceInformationList", [])
-        online = {each["InstanceId"] for each in known if each["PingStatus"] == "Online"}
-        self._managed = [node for node in self.nodes if node["InstanceId"] in online]
-        return lines + [
-            f"  install it on {named(node)} by Systems Manager"
-            if node in self._managed
-            else f"  print a line that installs it on {named(node)}"
+                response = self.account.call(
+                    "ssm", "describe_instance_information", Filters=filters
+                )
+        except AccessDeniedError as error:
+            steps.append(f"  skip Systems Manager: {error}")
+        instances = response.get("InstanceInformationList", [])
+        online_ids = {item["InstanceId"] for item in instances if item["PingStatus"] == "Online"}
+        self._ssm_nodes = [node for node in self.nodes if node["InstanceId"] in online_ids]
+        return steps + [
+            f"  install the agent on {format_instance(node)} via Systems Manager"
+            if node in self._ssm_nodes
+            else f"  print a command that installs the agent on {format_instance(node)}"
             for node in self.nodes
         ]
 
-    def deliver(self, file: bytes) -> tuple[str, dict[str, Any]]:
-        """Returns a sentence on what is left to do, and the same for a program."""
-        sha256, line, done = hashlib.sha256(file).hexdigest(), "", []
-        if self.save:
+    def deliver(self, installer: bytes) -> tuple[str, dict[str, Any]]:
+        """Save or upload the installer, and run it on the nodes that Systems Manager can reach.
+
+        Returns:
+            A message that describes the remaining manual steps, and these fields for --json:
+            `installed` (IDs of the finished nodes), `by_hand` (IDs of the remaining nodes), `line`
+            (the command to paste on the remaining nodes, or "") and `sha256` (the checksum).
+
+        Raises:
+            CommandError: The installer cannot be saved or uploaded, or it failed on a node.
+        """
+        sha256 = hashlib.sha256(installer).hexdigest()
+        command, installed = "", []
+        if path := self.save_path:
             try:
-                self.save.write_bytes(file)
+                path.write_bytes(installer)
             except OSError as error:
-                raise CommandError(f"cannot write {self.save}: {error}", Exit.USAGE) from error
+                raise CommandError(f"Cannot write {path}: {error}", ExitCode.USAGE) from error
         else:
-            line = line_for(self._upload(file, sha256), sha256)
+            file_name = f"eip-agent-{__version__}-{sha256[:16]}.sh"
+            url = InstallerBucket(self.account).upload(file_name, installer)
+            command = _build_install_command(url, sha256)
         try:
-            # One after the other: an update that fails on one node spares the others.
-            for node in self._managed:
-                self._install(node, line)
-                done.append(node["InstanceId"])
-        except DeniedError as error:
-            click.echo(f"Systems Manager is left out: {error}.", err=True)
-        left = [node for node in self.nodes if node["InstanceId"] not in done]
-        where = " and ".join(named(node) for node in left)
-        sentence = "The agent is installed on each node."
-        if self.save:
-            sentence = f"Copy {self.save} to {where}, and type there: sudo sh {self.save.name}."
-        elif left:
-            sentence = f"Within an hour, paste the line above on {where}."
-        by_hand = [node["InstanceId"] for node in left]
-        answer = {"installed": done, "by_hand": by_hand, "line": line if left else ""}
-        return sentence, {**answer, "sha256": sha256}
+            # Install on one node at a time, so that a failed update does not reach the other nodes.
+            for node in self._ssm_nodes:
+                self._install_via_ssm(node, command)
+                installed.append(node["InstanceId"])
+        except AccessDeniedError as error:
+            click.echo(f"Skipping Systems Manager: {error}.", err=True)
+        remaining = [node for node in self.nodes if node["InstanceId"] not in installed]
+        names = " and ".join(map(format_instance, remaining))
+        message = "The agent is installed on all nodes."
+        if path:
+            message = f"Copy {path} to {names}, and run `sudo sh {path.name}` there."
+        elif remaining:
+            message = f"Within an hour, paste the command above on {names}."
+        by_hand = [node["InstanceId"] for node in remaining]
+        result = {"installed": installed, "by_hand": by_hand, "line": command if remaining else ""}
+        return message, {**result, "sha256": sha256}
 
-    def _upload(self, file: bytes, sha256: str) -> str:
-        """Upload the installer and return a presigned link to it."""
-        plane = self.account.context.plane
-        key = self._bucket.upload(f"eip-agent-{__version__}-{sha256[:16]}.sh", file)
-        # The dual-stack name serves nodes that have only IPv6, and a gateway endpoint too.
-        style = {"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"}
-        signer = plane.client("s3", signature_version="s3v4", use_dualstack_endpoint=True, s3=style)
-        asked = {"Bucket": self._bucket.name, "Key": key}
-        return str(told(lambda: signer.generate_presigned_url("get_object", asked, LINK_SECONDS)))
+    def _install_via_ssm(self, node: Ec2Object, command: str) -> None:
+        """Run the install command on a node via Systems Manager, and wait for the result.
 
-    def _install(self, node: Described, line: str) -> None:
-        call, instance, began = self.account.call, node["InstanceId"], time.monotonic()
-        click.echo(f"Installing the agent on {named(node)} ...", err=True)
-        sent = call(
+        Raises:
+            CommandError: The installation failed or timed out.
+        """
+        name = format_instance(node)
+        started_at = time.monotonic()
+        click.echo(f"Installing the agent on {name} ...", err=True)
+        response = self.account.call(
             "ssm",
             "send_command",
-            InstanceIds=[instance],
+            InstanceIds=[node["InstanceId"]],
             DocumentName="AWS-RunShellScript",
             Comment=f"eip-arbiter join {self.account.cluster}",
             TimeoutSeconds=60,
-            Parameters={"commands": [line], "executionTimeout": ["240"]},
+            Parameters={"commands": [command], "executionTimeout": ["240"]},
         )
-        which = {"CommandId": sent["Command"]["CommandId"], "InstanceId": instance}
-        again = "Repeat this command; with --paste or --save FILE, you run the installer yourself."
-        found: Any = None
-        while not found or found["Status"] in _UNDER_WAY:
-            if time.monotonic() - began > NODE_SECONDS:
-                said = f"{named(node)} has not finished after {NODE_SECONDS} s. {again}"
-                raise CommandError(said, Exit.TIMEOUT)
-            time.sleep(POLL_SECONDS)
-            found = call("ssm", "get_command_invocation", unless="InvocationDoesNotExist", **which)
-        if found["Status"] != "Success":
-            output = found.get("StandardOutputContent", "") + found.get("StandardErrorContent", "")
-            for text in output.splitlines():
-                click.echo(f"  | {''.join(filter(str.isprintable, text))}", err=True)
-            said = (
-                f"the agent is not installed on {named(node)} ({found['StatusDetails']}). {again}"
-            )
-            raise CommandError(said, Exit.PROBLEMS)
-        click.echo(f"  done after {time.monotonic() - began:.0f} s", err=True)
+        ids = {"CommandId": response["Command"]["CommandId"], "InstanceId": node["InstanceId"]}
+        hint = "Run `join` again. To run the installer yourself, pass --paste or --save FILE."
+        result: Any = None
+        while not result or result["Status"] in _IN_PROGRESS_STATUSES:
+            if time.monotonic() - started_at > INSTALL_TIMEOUT_SECONDS:
+                message = f"Installation on {name} timed out after {INSTALL_TIMEOUT_SECONDS} s."
+                raise CommandError(f"{message} {hint}", ExitCode.TIMEOUT)
+            time.sleep(POLL_INTERVAL_SECONDS)
+            # Systems Manager is eventually consistent, so the invocation may not exist yet.
+            not_found = "InvocationDoesNotExist"
+            result = self.account.call("ssm", "get_command_invocation", none_if=not_found, **ids)
+        if result["Status"] != "Success":
+            log = result.get("StandardOutputContent", "") + result.get("StandardErrorContent", "")
+            for line in log.splitlines():
+                click.echo(f"  | {''.join(filter(str.isprintable, line))}", err=True)
+            message = f"Installation on {name} failed ({result['StatusDetails']}). {hint}"
+            raise CommandError(message, ExitCode.PROBLEMS)
+        click.echo(f"  done after {time.monotonic() - started_at:.0f} s", err=True)

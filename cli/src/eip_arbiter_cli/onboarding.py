@@ -1,7 +1,14 @@
-"""`join`: looks at a cluster's instances and addresses, and gives them what the arbiter needs.
+"""The `join` and `leave` commands, which add a cluster to the arbiter and remove it again.
 
-It associates no address and changes no route. Its tags describe where each address is now, so the
-arbiter finds nothing to move, whichever resource agent the cluster runs.
+The arbiter (the control plane) finds a cluster's nodes and floating IPs by their EC2 tags. A node
+is an EC2 instance that runs Pacemaker and the agent. A floating IP, or address, is either an
+Elastic IP or an overlay IP. An overlay IP is a private address outside the VPC's range that route
+tables direct to one node. Each address has a Pacemaker resource, which is identified by its ID.
+
+`join` adds the tags, attaches the stack's node policy (the IAM policy that the agent needs) to the
+nodes' roles, and installs the agent. It never associates an address or changes a route. The tags
+describe the current location of each address, so the arbiter has nothing to move, whichever
+resource agent the cluster uses. `leave` removes the tags and the policy, and also moves nothing.
 """
 
 from __future__ import annotations
@@ -17,433 +24,589 @@ from typing import Any
 
 import click
 
-from eip_arbiter_cli import account as ec2
-from eip_arbiter_cli import account as ways
-from eip_arbiter_cli import installer
-from eip_arbiter_cli import options as takes
-from eip_arbiter_cli.account import Account, Described, named, refused, tags_of
-from eip_arbiter_cli.client import CommandError, Exit, who
-from eip_arbiter_cli.options import Context, common
+from eip_arbiter_cli import installer, options
+from eip_arbiter_cli.account import (
+    TAG_CLUSTER,
+    TAG_INTERFACE,
+    TAG_PREFIX,
+    TAG_PRIVATE_IP_INDEX,
+    TAG_RESOURCE,
+    TAG_ROUTE_PREFIX,
+    TAG_ROUTES,
+    TAG_STACK,
+    Account,
+    Ec2Object,
+    PreconditionError,
+    check_aws_access,
+    format_instance,
+    get_tags,
+    list_private_ips,
+    parse_route_tags,
+)
+from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
+from eip_arbiter_cli.options import Context, common_options
 
-_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z")
-_DESTINATIONS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
+_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z")
+"""The cluster names and Pacemaker resource IDs that the arbiter accepts."""
+_CIDR_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock")
+"""The fields in which an EC2 route has its destination, if the destination is a CIDR block."""
+_DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
+"""All fields in which an EC2 route can have its destination."""
+_SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
+"""The remediation for nodes that have too few private IPs for their Elastic IPs."""
 
 
 @click.command()
-@click.argument("cluster", shell_complete=takes.complete_cluster)
-@click.option("--address", multiple=True, help="An Elastic IP or an overlay address.")
-@click.option("--node", multiple=True, help="The id of an instance. Repeat it for each node.")
-@click.option("--resource", multiple=True, help="Pacemaker's id for each address [eip, or vip].")
-@click.option("--route-table", multiple=True, help="A table that lacks the overlay address.")
-@click.option("--paste", is_flag=True, help="Print the line for the nodes; no Systems Manager.")
+@click.argument("cluster", shell_complete=options.complete_cluster)
+@click.option("--address", multiple=True, help="Elastic IP or overlay IP. Can be repeated.")
+@click.option("--node", multiple=True, help="Instance ID of a node. Repeat for each node.")
+@click.option("--resource", multiple=True, help="Pacemaker resource ID for each --address.")
+@click.option("--route-table", multiple=True, help="Route table to add the overlay IP to.")
+@click.option("--paste", is_flag=True, help="Print an install command; skip Systems Manager.")
 @click.option(
     "--save",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
-    help="Write the agent's installer to this file; no S3.",
+    help="Write the agent's installer to this file instead of S3.",
 )
-@takes.yes_option
-@common
-def join(context: Context, /, cluster: str, **asked: Any) -> None:
-    """Put a cluster under the arbiter, add a node, or update its agents.
+@options.yes_option
+@common_options
+def join(context: Context, /, cluster: str, **arguments: Any) -> None:
+    """Add a cluster or a node to the arbiter, or update agents.
 
-    Nothing moves. You can repeat it at any time.
+    This command does not move any address, and it is safe to run again. The default resource ID is
+    eip for an Elastic IP and vip for an overlay IP.
     """
-    if wrong := [name for name in (cluster, *asked["resource"]) if not _NAME.match(name)]:
-        rule = "at most 64 letters, digits, dots, dashes and underscores"
-        raise CommandError(f"{wrong[0]!r} is not a name: use {rule}", Exit.USAGE)
-    if len(asked["resource"]) > len(asked["address"]):
-        raise CommandError("each --resource needs its --address", Exit.USAGE)
+    addresses, resources = arguments["address"], arguments["resource"]
+    if invalid := [name for name in (cluster, *resources) if not _NAME_PATTERN.match(name)]:
+        hint = "Use at most 64 letters, digits, dots, dashes and underscores."
+        raise CommandError(f"Invalid name {invalid[0]!r}. {hint}", ExitCode.USAGE)
+    if len(resources) > len(addresses):
+        raise CommandError("Each --resource requires an --address", ExitCode.USAGE)
     account = Account(context, cluster)
-    look = _Look(account, _nodes(account, asked["node"]))
-    look.plan(list(zip_longest(asked["address"], asked["resource"])), asked["route_table"])
-    delivery = installer.Delivery(account, look.nodes, asked["save"])
-    settings = look.settings()
-    file = installer.installer(settings)
-    lines = [*delivery.plan(paste=asked["paste"]), *(f"WARNING: {w}" for w in look.warnings)]
-    changes = account.ask("Go on? No address moves.", lines, yes=asked["yes"])
-    first, answer = delivery.deliver(file)
-    then = f"on the active node: sudo eip-agent setup; then here: {account.typed('doctor')}"
-    sentence = f"{first} Then type {then}" if answer["by_hand"] else f"{first} Next, type {then}"
-    if context.wants_json:
-        done = {"changes": changes, "warnings": look.warnings, "settings": settings}
-        context.show({"outcome": "ok", **done, **answer, "message": sentence})
+    planner = _JoinPlanner(account, _find_nodes(account, arguments["node"]))
+    planner.plan(list(zip_longest(addresses, resources)), arguments["route_table"])
+    delivery = installer.Delivery(account, planner.nodes, arguments["save"])
+    settings = planner.build_agent_settings()
+    installer_file = installer.build_installer(settings)
+    notes = delivery.plan(paste=arguments["paste"])
+    notes += [f"WARNING: {warning}" for warning in planner.warnings]
+    changes = account.confirm_and_apply(notes, yes=arguments["yes"])
+    message, result = delivery.deliver(installer_file)
+    message += " Next, run `sudo eip-agent setup` on the active node."
+    message += f" Then run here: {account.build_command('doctor')}"
+    if context.is_json_output:
+        summary = {"changes": changes, "warnings": planner.warnings, "settings": settings}
+        context.print_result({"outcome": "ok", **summary, **result, "message": message})
     else:
-        click.echo(f"\n{answer['line']}\n\n{sentence}" if answer["line"] else sentence)
+        click.echo(f"\n{result['line']}\n\n{message}" if result["line"] else message)
 
 
-def _nodes(account: Account, typed: Sequence[str]) -> list[Described]:
-    """The instances that have the cluster's tag, and those that are to get it."""
-    found = account.instances({f"tag:{ec2.CLUSTER}": [account.cluster]})
-    found += account.instances({"instance-id": typed}) if typed else []
-    nodes = {node["InstanceId"]: node for node in found}
-    if missing := [each for each in typed if each not in nodes]:
-        where = account.context.plane.where
-        raise refused(f"{missing[0]} is terminated, or no instance of the stack's region ({where})")
+def _find_nodes(account: Account, instance_ids: Sequence[str]) -> list[Ec2Object]:
+    """Return the instances that have the cluster's tag or are in `instance_ids`, sorted by ID.
+
+    Raises:
+        PreconditionError: There are no nodes, or an instance does not exist, belongs to another
+            cluster, or has its metadata service disabled.
+    """
+    instances = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
+    instances += account.find_instances({"instance-id": instance_ids}) if instance_ids else []
+    nodes = {node["InstanceId"]: node for node in instances}
+    if missing := [instance_id for instance_id in instance_ids if instance_id not in nodes]:
+        problem = f"{missing[0]} is terminated, or does not exist in the stack's account and region"
+        raise PreconditionError(f"{problem} ({account.control_plane.description})")
     if not nodes:
-        raise refused(f"{account.cluster} has no node. Add for each one: --node INSTANCE-ID")
-    for name, node in nodes.items():
-        if (other := tags_of(node).get(ec2.CLUSTER, account.cluster)) != account.cluster:
-            raise refused(
-                f"{named(node)} is in the cluster {other}. Type: eip-arbiter leave {other}"
-            )
+        message = f"{account.cluster} has no nodes. Pass --node INSTANCE-ID for each node."
+        raise PreconditionError(message)
+    for instance_id, node in nodes.items():
+        _check_cluster(account, format_instance(node), get_tags(node).get(TAG_CLUSTER))
         if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
-            raise refused(
-                f"{named(node)} has its metadata service off, and the agent needs it. Type: aws ec2"
-                f" modify-instance-metadata-options --instance-id {name} --http-endpoint enabled"
+            raise PreconditionError(
+                f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
+                "Run: aws ec2 modify-instance-metadata-options "
+                f"--instance-id {instance_id} --http-endpoint enabled"
             )
-    return [nodes[name] for name in sorted(nodes)]
+    return [nodes[instance_id] for instance_id in sorted(nodes)]
+
+
+def _check_cluster(account: Account, label: str, cluster: str | None) -> None:
+    """Raise PreconditionError if a node or an address is tagged for a different cluster.
+
+    `label` names the node or address, and `cluster` is the value of its tag, or None.
+    """
+    if cluster not in (None, account.cluster):
+        command = f"eip-arbiter leave {cluster}"
+        raise PreconditionError(f"{label} belongs to cluster {cluster}. Run: {command}")
 
 
 @dataclass
-class _Look:
-    """Plans the changes; each refusal comes before the first of them."""
+class _JoinPlanner:
+    """Validates a cluster's AWS resources and adds the changes that `join` needs to the account.
+
+    The planner itself changes nothing, so every failed check occurs before the first change. An
+    Elastic IP is identified by its public IP, and an overlay IP by its route destination.
+
+    Attributes:
+        account: The account that collects the planned changes.
+        nodes: The cluster's instances.
+        warnings: Problems that do not stop `join`, to show before the confirmation prompt.
+        elastic_ips: All Elastic IPs in the region, by public IP.
+        route_tables: All route tables in the nodes' VPCs.
+        interfaces: The network interface that receives the floating IPs, by instance ID.
+        resources: The Pacemaker resource ID of each of the cluster's addresses, by address.
+        private_ip_indexes: For each of the cluster's Elastic IPs, which private IP of a node the
+            Elastic IP is associated with. Index 0 is the interface's primary private IP.
+    """
 
     account: Account
-    nodes: Sequence[Described]
+    nodes: Sequence[Ec2Object]
     warnings: list[str] = field(default_factory=list)
-    elastic: dict[str, Described] = field(default_factory=dict)
-    """All Elastic IPs of the region, by public address."""
-    tables: Sequence[Described] = ()
-    interfaces: dict[str, Described] = field(default_factory=dict)
-    """By instance, the interface that gets the addresses."""
+    elastic_ips: dict[str, Ec2Object] = field(default_factory=dict)
+    route_tables: Sequence[Ec2Object] = ()
+    interfaces: dict[str, Ec2Object] = field(default_factory=dict)
     resources: dict[str, str] = field(default_factory=dict)
-    """By public address or destination, for the whole cluster."""
-    indexes: dict[str, int] = field(default_factory=dict)
-    """By public address, for the cluster's Elastic IPs."""
+    private_ip_indexes: dict[str, int] = field(default_factory=dict)
 
-    def plan(self, typed: Sequence[tuple[str, str | None]], tables: Sequence[str]) -> None:
-        """The addresses come last: with their tags, the arbiter begins to act."""
-        self._read()
-        by_id = {each.get("AllocationId"): ip for ip, each in self.elastic.items()}
-        wanted = {by_id.get(text, text): resource for text, resource in typed}
-        wanted = {a if a in self.elastic else _destination(a): r for a, r in wanted.items()}
-        if not (wanted or self.resources):
-            raise refused(f"{self.account.cluster} has no address. Add: --address ADDRESS")
-        if tables and wanted.keys() <= self.elastic.keys():
-            raise CommandError("--route-table needs an overlay address as --address", Exit.USAGE)
-        self._roles()
-        self._tag_nodes({*wanted, *self.resources})
-        for address, resource in wanted.items():
-            if resource and (old := self.resources.get(address, resource)) != resource:
+    def plan(self, addresses: Sequence[tuple[str, str | None]], table_ids: Sequence[str]) -> None:
+        """Run all checks and plan all changes.
+
+        The addresses are tagged last, because the arbiter starts to act when it sees those tags.
+
+        Args:
+            addresses: Each --address value with its --resource value or None. An Elastic IP can be
+                given as its public IP or its allocation ID.
+            table_ids: The --route-table values.
+
+        Raises:
+            CommandError: The arguments are inconsistent, or a check failed.
+        """
+        self._load_addresses()
+        public_ips = {item.get("AllocationId"): ip for ip, item in self.elastic_ips.items()}
+        requested = {}
+        for argument, resource in addresses:
+            ip = public_ips.get(argument, argument)
+            requested[ip if ip in self.elastic_ips else _parse_destination(ip)] = resource
+        if not (requested or self.resources):
+            message = f"{self.account.cluster} has no address. Pass --address ADDRESS."
+            raise PreconditionError(message)
+        if table_ids and requested.keys() <= self.elastic_ips.keys():
+            raise CommandError("--route-table requires an overlay IP as --address", ExitCode.USAGE)
+        self._plan_node_policy()
+        self._plan_nodes({*requested, *self.resources})
+        for address, resource in requested.items():
+            if resource and (current := self.resources.get(address, resource)) != resource:
                 self.warnings.append(
-                    f"If Pacemaker already has {old} as ocf:eip-arbiter:eip, it can no longer "
-                    "start. In that case, answer no, and leave first."
+                    f"If Pacemaker already has the ocf:eip-arbiter:eip resource {current}, that "
+                    "resource will no longer start. In that case, decline and run `leave` first."
                 )
-            if address in self.elastic:
-                self._elastic_ip(address, resource)
+            if address in self.elastic_ips:
+                self._plan_elastic_ip(address, resource)
             else:
-                self._overlay(address, resource, tables)
+                self._plan_overlay_ip(address, resource, table_ids)
         for address, resource in self.resources.items():
-            if twins := [a for a, r in self.resources.items() if r == resource and a != address]:
-                both = f"{address} and {twins[0]} would both be the resource {resource}"
-                raise refused(f"{both}. Add after each --address: --resource NAME")
-        self._warn()
+            for other_address, other_resource in self.resources.items():
+                if other_resource == resource and other_address != address:
+                    problem = f"{address} and {other_address} would both be the resource {resource}"
+                    raise PreconditionError(f"{problem}. Pass a --resource for each --address.")
+        self._check_failover_readiness()
 
-    def settings(self) -> dict[str, str]:
-        """What the agents need to know."""
-        outputs = self.account.context.plane.outputs
-        uses_url, warnings = ways.look(self.account, self.nodes, self.tables, self.indexes)
+    def build_agent_settings(self) -> dict[str, str]:
+        """Return the agent's settings, and add a warning for each node that may not reach AWS."""
+        outputs = self.account.control_plane.outputs
+        use_function_url, warnings = check_aws_access(
+            self.account, self.nodes, self.route_tables, self.private_ip_indexes.keys()
+        )
         self.warnings += warnings
         return {
             "cluster_id": self.account.cluster,
             "bus": outputs["BusName"],
             "table": outputs["TableName"],
-            "function_url": outputs["FunctionUrl"] if uses_url else "none",
+            "function_url": outputs["FunctionUrl"] if use_function_url else "none",
             "resources": " ".join(sorted(self.resources.values())),
         }
 
-    def _read(self) -> None:
-        account, vpcs = self.account, sorted({node["VpcId"] for node in self.nodes})
-        self.elastic = {a["PublicIp"]: a for a in account.described("addresses", "Addresses", {})}
-        self.tables = account.described("route_tables", "RouteTables", {"vpc-id": vpcs})
-        for ip, address in self.elastic.items():
-            if (tags := tags_of(address)).get(ec2.CLUSTER) == account.cluster:
-                account.refuse_other_stack(ip, tags.get(ec2.STACK))
-                self.resources[ip] = tags.get(ec2.RESOURCE) or "eip"
-                self.indexes[ip] = int(i) if (i := tags.get(ec2.INDEX, "")).isdecimal() else 0
-        for destination, said in (each for t in self.tables for each in ec2.declared(t).items()):
-            if said["cluster"] == account.cluster:
-                account.refuse_other_stack(destination, said.get("stack"))
-                self.resources[destination] = said.get("resource") or "eip"
+    def _load_addresses(self) -> None:
+        """Read the Elastic IPs and route tables, and record the addresses the cluster has now."""
+        account = self.account
+        elastic_ips = account.describe("addresses", "Addresses", {})
+        self.elastic_ips = {address["PublicIp"]: address for address in elastic_ips}
+        vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in self.nodes})}
+        self.route_tables = account.describe("route_tables", "RouteTables", vpc_filter)
+        for ip, address in self.elastic_ips.items():
+            if (tags := get_tags(address)).get(TAG_CLUSTER) == account.cluster:
+                account.check_stack(ip, tags.get(TAG_STACK))
+                self.resources[ip] = tags.get(TAG_RESOURCE) or "eip"
+                index = tags.get(TAG_PRIVATE_IP_INDEX, "")
+                self.private_ip_indexes[ip] = int(index) if index.isdecimal() else 0
+        for table in self.route_tables:
+            for destination, settings in parse_route_tags(table).items():
+                if settings["cluster"] == account.cluster:
+                    account.check_stack(destination, settings.get("stack"))
+                    self.resources[destination] = settings.get("resource") or "eip"
 
-    def _roles(self) -> None:
-        roles = {self.account.role(node): node for node in self.nodes}
-        if node := roles.get(""):
-            raise refused(
-                f"{named(node)} has no IAM role. Create an instance profile with a role for EC2 "
-                "(it needs no policy), then type: aws ec2 associate-iam-instance-profile "
+    def _plan_node_policy(self) -> None:
+        """Plan to attach the node policy to each node's IAM role. Every node must have a role."""
+        nodes_by_role = {self.account.get_role_name(node): node for node in self.nodes}
+        if node := nodes_by_role.get(""):
+            raise PreconditionError(
+                f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
+                "for EC2 (it needs no policy). Then run: aws ec2 associate-iam-instance-profile "
                 f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE"
             )
-        for role in (role for role in roles if not self.account.has_policy(role)):
-            said, policy = f"attach the stack's node policy to the role {role}", self.account.policy
-            self.account.plan(said, "iam", "attach_role_policy", RoleName=role, PolicyArn=policy)
+        for role in (role for role in nodes_by_role if not self.account.has_node_policy(role)):
+            description = f"attach the stack's node policy to the role {role}"
+            params = {"RoleName": role, "PolicyArn": self.account.node_policy_arn}
+            self.account.plan_call(description, "iam", "attach_role_policy", **params)
 
-    def _places(self, address: str) -> dict[str, str]:
-        """Where an address leads now: by route table, or by itself for an Elastic IP."""
-        if address in self.elastic:
-            found = self.elastic[address]
-            place = found.get("NetworkInterfaceId") or found.get("AssociationId")
-            return {address: place} if place else {}
+    def _find_targets(self, address: str) -> dict[str, str]:
+        """Return the network interfaces that currently receive the traffic for an address.
+
+        For an overlay IP, the result maps each route table ID to the route's target. For an Elastic
+        IP, the only key is the address itself. The result is empty if the address is not in use.
+        A target that is not a network interface is given as an association ID or as "a gateway".
+        """
+        if elastic_ip := self.elastic_ips.get(address):
+            target = elastic_ip.get("NetworkInterfaceId") or elastic_ip.get("AssociationId")
+            return {address: target} if target else {}
         return {
             table["RouteTableId"]: route.get("NetworkInterfaceId") or "a gateway"
-            for table in self.tables
+            for table in self.route_tables
             for route in table["Routes"]
-            if address in (route.get(key) for key in _DESTINATIONS)
+            if address in (route.get(key) for key in _DESTINATION_KEYS)
         }
 
-    def _tag_nodes(self, addresses: set[str]) -> None:
-        """Each node gets the addresses on the same device as the node that has them now."""
-        account, ours = self.account, {ec2.CLUSTER: self.account.cluster}
-        used = {place for address in addresses for place in self._places(address).values()}
-        used |= {tags_of(node).get(ec2.INTERFACE, "") for node in self.nodes}
-        every = {i["NetworkInterfaceId"]: i for n in self.nodes for i in n["NetworkInterfaces"]}
-        device = min((every[i]["Attachment"]["DeviceIndex"] for i in used & set(every)), default=0)
-        # DescribeInstances leaves out the tags of interfaces.
-        by_id = {"network-interface-id": sorted(every)}
-        found = account.described("network_interfaces", "NetworkInterfaces", by_id)
-        tags = {each["NetworkInterfaceId"]: tags_of(each) for each in found}
+    def _plan_nodes(self, addresses: set[str]) -> None:
+        """Choose each node's network interface for the addresses, and plan the nodes' tags.
+
+        A node keeps the interface that its tag names. Every other node uses the device index of
+        the interface that is already in use in the cluster, or else its primary interface.
+        """
+        cluster_tag = {TAG_CLUSTER: self.account.cluster}
+        in_use = {target for ip in addresses for target in self._find_targets(ip).values()}
+        in_use |= {get_tags(node).get(TAG_INTERFACE, "") for node in self.nodes}
+        attached = [interface for node in self.nodes for interface in node["NetworkInterfaces"]]
+        by_id = {interface["NetworkInterfaceId"]: interface for interface in attached}
+        indexes = [by_id[key]["Attachment"]["DeviceIndex"] for key in in_use & set(by_id)]
+        device_index = min(indexes, default=0)
+        # DescribeInstances omits the tags of network interfaces.
+        id_filter = {"network-interface-id": sorted(by_id)}
+        described = self.account.describe("network_interfaces", "NetworkInterfaces", id_filter)
+        interface_tags = {item["NetworkInterfaceId"]: get_tags(item) for item in described}
+        has_overlay_ip = not addresses <= self.elastic_ips.keys()
         for node in self.nodes:
-            own = {i["Attachment"]["DeviceIndex"]: i for i in node["NetworkInterfaces"]}
-            interface = every.get(tags_of(node).get(ec2.INTERFACE, "")) or own.get(device)
+            name = format_instance(node)
+            tags = get_tags(node)
+            devices = {eni["Attachment"]["DeviceIndex"]: eni for eni in node["NetworkInterfaces"]}
+            interface = by_id.get(tags.get(TAG_INTERFACE, "")) or devices.get(device_index)
             if interface is None:
-                raise refused(f"{named(node)} lacks network interface number {device}. Attach one.")
+                problem = f"{name} has no network interface at device index {device_index}"
+                raise PreconditionError(f"{problem}. Attach one.")
             self.interfaces[node["InstanceId"]] = interface
-            name = interface["NetworkInterfaceId"]
-            more = {ec2.INTERFACE: name} if interface is not own.get(0) else {}
-            self._tag(named(node), {node["InstanceId"]: tags_of(node)}, {**ours, **more})
-            self._tag(f"its interface {name}", {name: tags.get(name, {})}, ours)
-            if not addresses <= self.elastic.keys() and interface.get("SourceDestCheck", True):
-                said = f"turn off the source/destination check of {name}"
-                off = {"NetworkInterfaceId": name, "SourceDestCheck": {"Value": False}}
-                account.plan(said, "ec2", "modify_network_interface_attribute", **off)
-
-    def _tag(
-        self, what: str, now: Mapping[str, Mapping[str, str]], wanted: Mapping[str, str]
-    ) -> None:
-        """One call for all of them, so that the arbiter never sees half of an address."""
-        new = {k: v for k, v in wanted.items() if any(has.get(k) != v for has in now.values())}
-        if new:
-            said = f"tag {what}: {', '.join(f'{key}={value}' for key, value in new.items())}"
-            tags = [{"Key": key, "Value": value} for key, value in new.items()]
-            self.account.plan(said, "ec2", "create_tags", Resources=sorted(now), Tags=tags)
-
-    def _refuse_in_use(self, address: str, cluster: str | None, stack: str | None) -> None:
-        """A new address must be with nobody, or wholly on one node."""
-        if cluster not in (None, self.account.cluster):
-            raise refused(
-                f"{address} is in the cluster {cluster}. Type: eip-arbiter leave {cluster}"
-            )
-        self.account.refuse_other_stack(address, stack)
-        places = {} if address in self.resources else self._places(address)
-        ours = {each["NetworkInterfaceId"] for each in self.interfaces.values()}
-        for by, place in places.items():
-            if place not in ours:
-                owner = self.elastic.get(address, {}).get("InstanceId")
-                where = place + (f" of {owner}" if owner else "" if by == address else f" by {by}")
-                raise refused(
-                    f"{address} is in use on {where}, where this cluster takes no address. If that "
-                    "is a node, add it with --node. If not, take the address off it first."
+            eni_id = interface["NetworkInterfaceId"]
+            interface_tag = {} if interface is devices.get(0) else {TAG_INTERFACE: eni_id}
+            self._plan_tags(name, {node["InstanceId"]: tags}, cluster_tag | interface_tag)
+            current_tags = {eni_id: interface_tags.get(eni_id, {})}
+            self._plan_tags(f"its interface {eni_id}", current_tags, cluster_tag)
+            # EC2 drops the traffic for an overlay IP while the source/destination check is on.
+            if has_overlay_ip and interface.get("SourceDestCheck", True):
+                description = f"disable the source/destination check of {eni_id}"
+                params = {"NetworkInterfaceId": eni_id, "SourceDestCheck": {"Value": False}}
+                self.account.plan_call(
+                    description, "ec2", "modify_network_interface_attribute", **params
                 )
-        if len(set(places.values())) > 1:
-            leads = ", ".join(f"{table} to {place}" for table, place in places.items())
-            raise refused(f"{address} leads to several nodes: {leads}. Correct the routes first.")
 
-    def _elastic_ip(self, ip: str, resource: str | None) -> None:
-        address, tags = self.elastic[ip], tags_of(self.elastic[ip])
-        self._refuse_in_use(ip, tags.get(ec2.CLUSTER), tags.get(ec2.STACK))
-        wanted = {ec2.CLUSTER: self.account.cluster}
-        if ip not in self.indexes:
-            index = next(i for i in count() if i not in self.indexes.values())
+    def _plan_tags(
+        self, label: str, current: Mapping[str, Mapping[str, str]], desired: Mapping[str, str]
+    ) -> None:
+        """Plan to set the desired tags that are missing or different on any of the EC2 objects.
+
+        A single call sets all tags, so that the arbiter never sees a partially tagged address.
+
+        Args:
+            label: The name of the objects in the description of the change.
+            current: The current tags of each object, by object ID.
+            desired: The tags that every object should have.
+        """
+        tags = [
+            {"Key": key, "Value": value}
+            for key, value in desired.items()
+            if any(existing.get(key) != value for existing in current.values())
+        ]
+        if tags:
+            pairs = ", ".join(f"{tag['Key']}={tag['Value']}" for tag in tags)
+            params = {"Resources": sorted(current), "Tags": tags}
+            self.account.plan_call(f"tag {label}: {pairs}", "ec2", "create_tags", **params)
+
+    def _check_available(self, address: str, cluster: str | None, stack: str | None) -> None:
+        """Raise PreconditionError if the cluster cannot use the address.
+
+        `cluster` and `stack` come from the address's tags, and must not name another cluster or
+        stack. An address that is new to the cluster must be unused, or point to exactly one node.
+        """
+        _check_cluster(self.account, address, cluster)
+        self.account.check_stack(address, stack)
+        targets = {} if address in self.resources else self._find_targets(address)
+        node_interfaces = {item["NetworkInterfaceId"] for item in self.interfaces.values()}
+        for source, target in targets.items():
+            if target not in node_interfaces:
+                location = target if source == address else f"{target} via {source}"
+                if instance_id := self.elastic_ips.get(address, {}).get("InstanceId"):
+                    location = f"{target} of {instance_id}"
+                raise PreconditionError(
+                    f"{address} is in use on {location}, which this cluster does not use. If the "
+                    "instance is a node, add it with --node. Otherwise, detach the address first."
+                )
+        if len(set(targets.values())) > 1:
+            routes = ", ".join(f"{table_id} to {target}" for table_id, target in targets.items())
+            message = f"{address} is routed to several nodes: {routes}. Fix the routes first."
+            raise PreconditionError(message)
+
+    def _plan_elastic_ip(self, ip: str, resource: str | None) -> None:
+        """Check an Elastic IP and plan its tags. `resource` is its --resource value, or None."""
+        address = self.elastic_ips[ip]
+        tags = get_tags(address)
+        self._check_available(ip, tags.get(TAG_CLUSTER), tags.get(TAG_STACK))
+        desired = {TAG_CLUSTER: self.account.cluster}
+        if ip not in self.private_ip_indexes:
+            # Use the lowest free index, unless the address is already associated with a node.
+            used_indexes = self.private_ip_indexes.values()
+            index = next(index for index in count() if index not in used_indexes)
             for interface in self.interfaces.values():
                 if interface["NetworkInterfaceId"] == address.get("NetworkInterfaceId"):
-                    index = ec2.private_ips(interface).index(address["PrivateIpAddress"])
-            if twins := [other for other, taken in self.indexes.items() if taken == index]:
-                both = f"{ip} and {twins[0]} would share a private address of each node"
-                raise refused(f"{both}. See 'Several addresses' in docs/nodes.md.")
-            self.indexes[ip] = index
-            wanted.update({ec2.INDEX: str(index)} if index or ec2.INDEX in tags else {})
-        self.resources[ip] = resource or tags.get(ec2.RESOURCE) or "eip"
-        wanted[ec2.RESOURCE] = self.resources[ip]
-        wanted[ec2.STACK] = self.account.context.plane.found_name
-        self._tag(f"the Elastic IP {ip}", {address["AllocationId"]: tags}, wanted)
+                    index = list_private_ips(interface).index(address["PrivateIpAddress"])
+            for other_ip, other_index in self.private_ip_indexes.items():
+                if other_index == index:
+                    problem = f"{ip} and {other_ip} would use the same private IP on each node"
+                    raise PreconditionError(f"{problem}. {_SEVERAL_ADDRESSES_HINT}")
+            self.private_ip_indexes[ip] = index
+            # Index 0 is the default, so it needs a tag only to overwrite an old value.
+            if index or TAG_PRIVATE_IP_INDEX in tags:
+                desired[TAG_PRIVATE_IP_INDEX] = str(index)
+        desired[TAG_RESOURCE] = self.resources[ip] = resource or tags.get(TAG_RESOURCE) or "eip"
+        desired[TAG_STACK] = self.account.control_plane.stack_name
+        self._plan_tags(f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired)
 
-    def _overlay(self, destination: str, resource: str | None, typed: Sequence[str]) -> None:
-        """It creates no route: the arbiter does, once Pacemaker starts the resource."""
-        plane, tables = self.account.context.plane, {t["RouteTableId"]: t for t in self.tables}
-        if strange := [name for name in typed if name not in tables]:
-            raise refused(
-                f"{strange[0]} is not one of the nodes' route tables: {', '.join(tables)}"
-            )
-        said = {name: s for name, t in tables.items() if (s := ec2.declared(t).get(destination))}
-        chosen = sorted({*typed, *said, *self._places(destination)})
-        if not chosen:
-            raise refused(
+    def _plan_overlay_ip(
+        self, destination: str, resource: str | None, table_ids: Sequence[str]
+    ) -> None:
+        """Check an overlay IP and plan the tags that declare it on its route tables.
+
+        No route is planned, because the arbiter creates the routes when Pacemaker starts the
+        resource.
+
+        Args:
+            destination: The overlay IP as a route destination.
+            resource: The --resource value for this address, or None.
+            table_ids: Route tables to tag in addition to those that already have the address.
+        """
+        control_plane = self.account.control_plane
+        tables = {table["RouteTableId"]: table for table in self.route_tables}
+        if unknown := [table_id for table_id in table_ids if table_id not in tables]:
+            problem = f"{unknown[0]} is not a route table in the nodes' VPC"
+            raise PreconditionError(f"{problem}. Available tables: {', '.join(tables)}")
+        declarations = {
+            table_id: settings
+            for table_id, table in tables.items()
+            if (settings := parse_route_tags(table).get(destination))
+        }
+        selected = sorted({*table_ids, *declarations, *self._find_targets(destination)})
+        if not selected:
+            raise PreconditionError(
                 f"{destination.partition('/')[0]} is not an Elastic IP in the stack's region, and "
-                "has no route. For a new overlay address, add --route-table for each table of "
-                f"its clients and nodes: {', '.join(tables)}"
+                "has no route. For a new overlay IP, add --route-table for each table that its "
+                f"clients and nodes use: {', '.join(tables)}"
             )
         if len({node["VpcId"] for node in self.nodes}) > 1:
-            raise refused("the nodes are in several VPCs, and an overlay address needs them in one")
-        if block := _in_range(destination, tables[chosen[0]]):
-            raise refused(f"{destination} is in the VPC's range {block}. Choose one outside it.")
-        if plane.parameters.get("EnableOverlayIps") != "true":
-            raise refused(
-                "the stack may not change routes. Type: make deploy "
-                'ARGS="--parameter-overrides EnableOverlayIps=true"'
-            )
-        before: dict[str, str] = next(iter(said.values()), {})
-        for each in said.values() or [before]:
-            self._refuse_in_use(destination, each.get("cluster"), each.get("stack"))
+            raise PreconditionError("An overlay IP requires all nodes to be in the same VPC")
+        if block := _find_vpc_block(destination, tables[selected[0]]):
+            problem = f"{destination} is in the VPC's range {block}"
+            raise PreconditionError(f"{problem}. Choose an overlay IP outside that range.")
+        if control_plane.parameters.get("EnableOverlayIps") != "true":
+            command = 'make deploy ARGS="--parameter-overrides EnableOverlayIps=true"'
+            raise PreconditionError(f"Overlay IPs are not enabled in the stack. Run: {command}")
+        current: dict[str, str] = next(iter(declarations.values()), {})
+        # Run the check once even if no table declares the address yet.
+        for declaration in declarations.values() or [current]:
+            self._check_available(destination, declaration.get("cluster"), declaration.get("stack"))
         self.resources[destination] = resource or self.resources.get(destination, "vip")
-        options = {**before, "resource": self.resources[destination], "stack": plane.found_name}
-        words = (f"{key}={value}" for key, value in options.items() if key != "cluster")
-        value = " ".join((self.account.cluster, *words))
-        wanted = {ec2.ROUTES: "yes", ec2.ROUTE + destination: value}
-        if plane.parameters.get("RouteTablesRole"):
-            tags = " ".join(f"'Key={key},Value={text}'" for key, text in wanted.items())
+        updated = current | {
+            "resource": self.resources[destination],
+            "stack": control_plane.stack_name,
+        }
+        pairs = [f"{key}={value}" for key, value in updated.items() if key != "cluster"]
+        tag_value = " ".join([self.account.cluster, *pairs])
+        desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
+        if control_plane.parameters.get("RouteTablesRole"):
+            tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
             self.warnings.append(
-                "Another account owns the route tables. Unless you have done so, type there: "
-                f"aws ec2 create-tags --resources {' '.join(chosen)} --tags {tags}"
+                "Another account owns the route tables. If they are not tagged yet, run in that "
+                f"account: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags}"
             )
         else:
-            self._tag(", ".join(chosen), {name: tags_of(tables[name]) for name in chosen}, wanted)
+            current_tags = {table_id: get_tags(tables[table_id]) for table_id in selected}
+            self._plan_tags(", ".join(selected), current_tags, desired)
 
-    def _warn(self) -> None:
-        """What keeps a failover from working, and can be put right later."""
+    def _check_failover_readiness(self) -> None:
+        """Add a warning for each problem that would affect a failover but can be fixed later.
+
+        Raises:
+            PreconditionError: An Elastic IP can never move to one of the nodes, because the node is
+                in a different network border group.
+        """
         names = sorted({node["Placement"]["AvailabilityZone"] for node in self.nodes})
         if len(names) == 1:
-            self.warnings.append(f"No node is outside {names[0]}. Add one there with --node.")
-        zones = self.account.described(
-            "availability_zones", "AvailabilityZones", {"zone-name": names}
-        )
-        groups = {zone["ZoneName"]: zone.get("NetworkBorderGroup") for zone in zones}
+            self.warnings.append(f"All nodes are in {names[0]}. Add a node in another zone.")
+        name_filter = {"zone-name": names}
+        zones = self.account.describe("availability_zones", "AvailabilityZones", name_filter)
+        border_groups = {zone["ZoneName"]: zone.get("NetworkBorderGroup") for zone in zones}
         for node in self.nodes:
+            name = format_instance(node)
             if (state := node["State"]["Name"]) != "running":
-                self.warnings.append(
-                    f"{named(node)} is {state}. Start it, and repeat this command."
-                )
-            ips = ec2.private_ips(interface := self.interfaces[node["InstanceId"]])
-            own = {
-                each["PrivateIpAddress"]: ip
-                for ip, each in self.elastic.items()
-                if each.get("NetworkInterfaceId") == interface["NetworkInterfaceId"]
-                and ip not in self.indexes
+                self.warnings.append(f"{name} is {state}. Start it, and run `join` again.")
+            interface = self.interfaces[node["InstanceId"]]
+            private_ips = list_private_ips(interface)
+            # The node's Elastic IPs that do not belong to the cluster, by private IP.
+            own_elastic_ips = {
+                address["PrivateIpAddress"]: ip
+                for ip, address in self.elastic_ips.items()
+                if address.get("NetworkInterfaceId") == interface["NetworkInterfaceId"]
+                and ip not in self.private_ip_indexes
             }
-            for ip, index in self.indexes.items():
-                group = groups.get(node["Placement"]["AvailabilityZone"])
-                if group and self.elastic[ip].get("NetworkBorderGroup", group) != group:
-                    raise refused(
-                        f"{ip} cannot move to {named(node)}: choose an address of {group}"
-                    )
-                if index >= len(ips):
-                    self.warnings.append(
-                        f"{named(node)} lacks private address number {index} for {ip}. See "
-                        "'Several addresses' in docs/nodes.md."
-                    )
-                elif other := own.get(ips[index]):
-                    self.warnings.append(
-                        f"{named(node)} loses its own Elastic IP {other} when {ip} moves there. "
-                        f"Put {other} on another private address."
-                    )
+            group = border_groups.get(node["Placement"]["AvailabilityZone"])
+            for ip, index in self.private_ip_indexes.items():
+                if group and self.elastic_ips[ip].get("NetworkBorderGroup", group) != group:
+                    hint = f"Use an Elastic IP from the network border group {group}."
+                    raise PreconditionError(f"{ip} cannot move to {name}. {hint}")
+                if index >= len(private_ips):
+                    problem = f"{name} has no private IP at index {index} for {ip}"
+                    self.warnings.append(f"{problem}. {_SEVERAL_ADDRESSES_HINT}")
+                elif own_ip := own_elastic_ips.get(private_ips[index]):
+                    problem = f"{name} loses its own Elastic IP {own_ip} when {ip} moves there"
+                    self.warnings.append(f"{problem}. Associate {own_ip} with another private IP.")
 
 
-def _destination(text: str) -> str:
-    """An overlay address as its routes name it."""
-    if text.startswith("pl-"):
-        return text
+def _parse_destination(address: str) -> str:
+    """Return an overlay IP as a route destination, such as "10.99.0.10/32" or a prefix list ID.
+
+    Raises:
+        PreconditionError: The text is neither a single IP address nor a prefix list ID.
+    """
+    if address.startswith("pl-"):
+        return address
     with suppress(ValueError):
-        if (network := ip_network(text)).num_addresses == 1:
+        if (network := ip_network(address)).num_addresses == 1:
             return str(network)
-    raise refused(f"{text} is neither one IP address nor an Elastic IP in the stack's region")
+    message = f"{address} is neither a single IP address nor an Elastic IP in the stack's region"
+    raise PreconditionError(message)
 
 
-def _in_range(destination: str, table: Described) -> str:
-    """The block of the VPC that holds the address; empty for none."""
-    local = (route for route in table["Routes"] if route.get("GatewayId") == "local")
-    blocks = (block for route in local for key in _DESTINATIONS[:2] if (block := route.get(key)))
+def _find_vpc_block(destination: str, table: Ec2Object) -> str:
+    """Return the VPC's CIDR block that contains a route destination, or "" if there is none.
+
+    The blocks are read from the table's local routes. A prefix list ID is not checked.
+    """
     if destination.startswith("pl-"):
         return ""
+    local_routes = [route for route in table["Routes"] if route.get("GatewayId") == "local"]
+    blocks = [route[key] for route in local_routes for key in _CIDR_KEYS if route.get(key)]
     return next((block for block in blocks if ip_network(destination)[0] in ip_network(block)), "")
 
 
-# `leave`: once the nodes have left, takes back what `join` did. Addresses and routes stay.
-
-
 @click.command()
-@click.argument("cluster", shell_complete=takes.complete_cluster)
-@click.option("--gone", multiple=True, help="A silent node that will not come back.")
-@takes.yes_option
-@takes.reason_option
-@common
-def leave(
-    context: Context, cluster: str, gone: Sequence[str], yes: bool, reason: str | None
-) -> None:
-    """Take a cluster from the arbiter, after `eip-agent setup --leave` on its nodes.
+@click.argument("cluster", shell_complete=options.complete_cluster)
+@click.option("--gone", multiple=True, help="Node that is permanently offline. Can be repeated.")
+@options.yes_option
+@options.reason_option
+@common_options
+def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
+    """Remove a cluster from the arbiter.
 
-    Nothing moves. You can repeat it at any time.
+    First run `eip-agent setup --leave` on each node. This command does not move any address, and it
+    is safe to run again.
     """
-    account, ours = Account(context, cluster), {f"tag:{ec2.CLUSTER}": [cluster]}
-    asked = {"cluster": cluster, "gone": list(gone), "by": who(), "reason": reason}
-    is_known = context.plane.ask("leave", dry_run=True, **asked)["known"]
-    for address in account.described("addresses", "Addresses", ours):
-        account.refuse_other_stack(address["PublicIp"], tags_of(address).get(ec2.STACK))
-        _untag(account, address["AllocationId"], tags_of(address), address["PublicIp"])
-    lines = _untag_tables(account)
-    # The instances' tags go last: a repeated command finds the roles by them.
-    tagged = account.instances({"tag-key": [ec2.CLUSTER]})
-    nodes = [node for node in tagged if tags_of(node)[ec2.CLUSTER] == cluster]
-    lines += _detach(account, nodes, [node for node in tagged if node not in nodes])
-    for interface in account.described("network_interfaces", "NetworkInterfaces", ours):
-        _untag(account, interface["NetworkInterfaceId"], tags_of(interface))
+    account = Account(context, cluster)
+    cluster_filter = {f"tag:{TAG_CLUSTER}": [cluster]}
+    fields |= {"cluster": cluster, "gone": list(fields["gone"]), "by": get_operator_name()}
+    # The dry run is refused if a node has not left yet.
+    is_known = context.control_plane.send("leave", dry_run=True, **fields)["known"]
+    for address in account.describe("addresses", "Addresses", cluster_filter):
+        account.check_stack(address["PublicIp"], get_tags(address).get(TAG_STACK))
+        _plan_untag(account, [address["AllocationId"]], get_tags(address), address["PublicIp"])
+    notes = _plan_untag_route_tables(account)
+    instances = account.find_instances({"tag-key": [TAG_CLUSTER]})
+    nodes = [node for node in instances if get_tags(node)[TAG_CLUSTER] == cluster]
+    notes += _plan_detach_policy(account, nodes, [node for node in instances if node not in nodes])
+    for interface in account.describe("network_interfaces", "NetworkInterfaces", cluster_filter):
+        _plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
+    # Untag the instances last, because a rerun after an interruption finds the roles by these tags.
     if nodes:
-        keys = {key for node in nodes for key in tags_of(node)}
-        _untag(account, " ".join(node["InstanceId"] for node in nodes), keys)
-    changes, sentence = [], f"The stack has nothing of {cluster}."
+        keys = {key for node in nodes for key in get_tags(node)}
+        _plan_untag(account, [node["InstanceId"] for node in nodes], keys)
+    changes, message = [], f"Nothing to remove for {cluster}."
+    if is_known:
+        notes.append(f"  delete the arbiter's state for {cluster}, but keep its history")
     if is_known or account.changes:
-        lines += [f"  have the arbiter forget {cluster}; its history stays"] * is_known
-        changes = account.ask("Go on? No address moves.", lines, yes=yes)
-        context.plane.ask("leave", **asked)
-        sentence = f"{cluster} has left the arbiter. Its addresses and routes are where they were."
-    sentence += " After the last cluster, you can delete the stack with: make remove"
-    context.show({"outcome": "ok", "changes": changes, "message": sentence})
+        changes = account.confirm_and_apply(notes, yes=yes)
+        context.control_plane.send("leave", **fields)
+        message = f"{cluster} has left the arbiter. Its addresses and routes are unchanged."
+    message += " To delete the stack after the last cluster has left, run: make remove"
+    context.print_result({"outcome": "ok", "changes": changes, "message": message})
 
 
-def _untag(account: Account, ids: str, keys: Collection[str], what: str = "") -> None:
-    # Never none: EC2 would then delete every tag.
-    keys = sorted(key for key in keys if key.startswith(ec2.PREFIX)) or [ec2.CLUSTER]
-    said, tags = f"remove from {what or ids}: {', '.join(keys)}", [{"Key": key} for key in keys]
-    account.plan(said, "ec2", "delete_tags", Resources=ids.split(), Tags=tags)
+def _plan_untag(account: Account, ids: list[str], keys: Collection[str], label: str = "") -> None:
+    """Plan to delete the arbiter's tags among `keys` from the EC2 objects with the given IDs.
+
+    The description of the change names the objects by `label`, or else by their IDs.
+    """
+    # The list must never be empty, because EC2 would then delete all tags.
+    keys = sorted(key for key in keys if key.startswith(TAG_PREFIX)) or [TAG_CLUSTER]
+    description = f"remove tags from {label or ' '.join(ids)}: {', '.join(keys)}"
+    tags = [{"Key": key} for key in keys]
+    account.plan_call(description, "ec2", "delete_tags", Resources=ids, Tags=tags)
 
 
-def _untag_tables(account: Account) -> list[str]:
-    """A table keeps the permission to change its routes while it carries another address."""
-    if account.context.plane.parameters.get("RouteTablesRole"):
-        return [
-            f"WARNING: Remove the route tables' tags {ec2.ROUTE}* in the account that owns them."
-        ]
-    for table in account.described("route_tables", "RouteTables", {"tag-key": [f"{ec2.ROUTE}*"]}):
-        every = ec2.declared(table)
-        mine = {to: said for to, said in every.items() if said["cluster"] == account.cluster}
-        for destination, said in mine.items():
-            account.refuse_other_stack(destination, said.get("stack"))
-        if mine:
-            keys = [ec2.ROUTE + to for to in mine] + [ec2.ROUTES] * (mine == every)
-            _untag(account, table["RouteTableId"], keys)
+def _plan_untag_route_tables(account: Account) -> list[str]:
+    """Plan to delete the route table tags for the cluster's overlay IPs, and return any warning."""
+    pattern = f"{TAG_ROUTE_PREFIX}*"
+    if account.control_plane.parameters.get("RouteTablesRole"):
+        return [f"WARNING: Remove the {pattern} tags in the account that owns the route tables."]
+    for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
+        overlay_ips = parse_route_tags(table)
+        keys = []
+        for destination, settings in overlay_ips.items():
+            if settings["cluster"] == account.cluster:
+                account.check_stack(destination, settings.get("stack"))
+                keys.append(TAG_ROUTE_PREFIX + destination)
+        if keys:
+            # Keep the tag that permits route changes if another cluster still uses the table.
+            if len(keys) == len(overlay_ips):
+                keys.append(TAG_ROUTES)
+            _plan_untag(account, [table["RouteTableId"]], keys)
     return []
 
 
-def _detach(account: Account, nodes: Sequence[Described], others: Sequence[Described]) -> list[str]:
-    def roles(instances: Sequence[Described]) -> dict[str, Described]:
-        by_profile = {each.get("IamInstanceProfile", {}).get("Arn"): each for each in instances}
-        return {account.role(each): each for each in by_profile.values()}
+def _plan_detach_policy(
+    account: Account, nodes: Sequence[Ec2Object], other_nodes: Sequence[Ec2Object]
+) -> list[str]:
+    """Plan to detach the node policy from the roles of `nodes`.
 
-    attached = [role for role in roles(nodes) if role and account.has_policy(role)]
-    shared, lines = roles(others) if attached else {}, []
-    for role in attached:
-        if role in shared:
-            other = tags_of(shared[role])[ec2.CLUSTER]
-            lines.append(f"  keep the node policy on the role {role}: the cluster {other} uses it")
+    A role keeps the policy if one of `other_nodes`, which belong to other clusters, also uses the
+    role. Return a note for the user about each such role.
+    """
+
+    def index_by_role(instances: Sequence[Ec2Object]) -> dict[str, Ec2Object]:
+        """Return one instance for each role name, with one IAM call for each instance profile."""
+        by_profile = {item.get("IamInstanceProfile", {}).get("Arn"): item for item in instances}
+        return {account.get_role_name(instance): instance for instance in by_profile.values()}
+
+    roles = [role for role in index_by_role(nodes) if role and account.has_node_policy(role)]
+    other_roles = index_by_role(other_nodes) if roles else {}
+    notes = []
+    for role in roles:
+        if role in other_roles:
+            cluster = get_tags(other_roles[role])[TAG_CLUSTER]
+            notes.append(f"  keep the node policy on the role {role}: cluster {cluster} uses it")
         else:
-            said, policy = f"detach the stack's node policy from the role {role}", account.policy
-            account.plan(said, "iam", "detach_role_policy", RoleName=role, PolicyArn=policy)
-    return lines
+            description = f"detach the stack's node policy from the role {role}"
+            params = {"RoleName": role, "PolicyArn": account.node_policy_arn}
+            account.plan_call(description, "iam", "detach_role_policy", **params)
+    return notes

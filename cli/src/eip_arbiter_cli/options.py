@@ -1,4 +1,8 @@
-"""What every command takes, before or after its name: which stack, and how to answer."""
+"""The options that the commands share, and the `Context` that every command receives.
+
+The global options select the stack and the output format. They are accepted before or after the
+command name. The control plane is the CloudFormation stack that the CLI sends its requests to.
+"""
 
 from __future__ import annotations
 
@@ -13,117 +17,138 @@ from typing import Any, TypeVar
 import click
 from rich.console import RenderableType
 
-from eip_arbiter_cli import output
-from eip_arbiter_cli.client import MOST_NAMED, CommandError, ControlPlane, Exit, named, read_config
+from eip_arbiter_cli import client, output
+from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
 
 Command = TypeVar("Command", bound=Callable[..., Any])
+
 _AWS_VARIABLES = {
     "profile": ("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_ACCESS_KEY_ID"),
     "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
 }
-NO_CLUSTER = "no cluster is known; a new one appears within a minute of its first report"
+"""For each setting, the AWS environment variables that override the configuration file."""
+NO_CLUSTERS_MESSAGE = "No clusters found. A new cluster appears within a minute of its first report"
+"""The message for a stack that knows no clusters yet."""
 
 
 @dataclass
 class Context:
-    """One run of the command: its options, over the configuration file."""
+    """The state of one CLI invocation, with helpers for settings, output and prompts.
 
-    chosen: dict[str, Any] = field(default_factory=dict)
+    Attributes:
+        options: The global options that the user passed on the command line, by name.
+        request_id: The ID of the failover request that the command is waiting for, or "". After
+            Ctrl-C, the CLI uses the ID to warn that the request is still pending.
+    """
 
-    order: str = ""
-    """The order that was sent, for who breaks the command off."""
+    options: dict[str, Any] = field(default_factory=dict)
+    request_id: str = ""
 
-    def setting(self, name: str) -> str:
-        """What was typed, else the environment's word, else the configuration file's, or nothing.
+    def get_setting(self, name: str) -> str:
+        """Return a setting from the command line, the environment or the configuration file.
 
-        What AWS's own variables say is left to boto3.
+        The sources take precedence in that order. Return "" if the setting is not set, or if an
+        AWS environment variable sets it, because boto3 then reads that variable.
         """
-        if typed := self.chosen.get(name):
-            return str(typed)
+        if value := self.options.get(name):
+            return str(value)
         if name == "stack" and (stack := os.environ.get("EIP_ARBITER_STACK")):
             return stack
         if any(os.environ.get(variable) for variable in _AWS_VARIABLES.get(name, ())):
             return ""
-        return read_config().get(name, "")
+        return client.read_config().get(name, "")
 
     @cached_property
-    def plane(self) -> ControlPlane:
-        """The control plane that is asked."""
-        return ControlPlane(self.setting("stack"), self.setting("region"), self.setting("profile"))
+    def control_plane(self) -> ControlPlane:
+        """Return the client for the stack that the settings select."""
+        stack, region, profile = map(self.get_setting, ("stack", "region", "profile"))
+        return ControlPlane(stack, region, profile)
 
     @property
-    def wants_json(self) -> bool:
-        """Whether a program reads the answer."""
-        return bool(self.chosen.get("json"))
+    def is_json_output(self) -> bool:
+        """Return True if the user passed --json."""
+        return bool(self.options.get("json"))
 
-    def cluster(self, typed: str | None) -> str:
-        """The cluster that is meant: the named one, the configured one, or the only one.
+    def resolve_cluster(self, argument: str | None) -> str:
+        """Return the CLUSTER argument, or else the configured cluster, or else the only cluster.
 
         Raises:
-            CommandError: there are several, or none.
+            CommandError: No cluster was specified, and the stack has no clusters or several.
         """
-        if meant := typed or self.setting("cluster"):
-            return meant
-        known = self.plane.ask("list", limit=MOST_NAMED)
-        if len(known["clusters"]) == 1:
-            return str(known["clusters"][0]["cluster"])
-        if not known["clusters"]:
-            raise CommandError(NO_CLUSTER, Exit.PROBLEMS)
-        raise CommandError(f"name the cluster: {named(known)}", Exit.USAGE)
+        if cluster := argument or self.get_setting("cluster"):
+            return cluster
+        response = self.control_plane.send("list", limit=client.MAX_SUGGESTED_CLUSTERS)
+        if len(response["clusters"]) == 1:
+            return str(response["clusters"][0]["cluster"])
+        if not response["clusters"]:
+            raise CommandError(NO_CLUSTERS_MESSAGE, ExitCode.PROBLEMS)
+        names = client.format_cluster_names(response)
+        raise CommandError(f"Specify a cluster: {names}", ExitCode.USAGE)
 
-    def show(self, answer: Mapping[str, Any], picture: RenderableType | None = None) -> None:
-        """Prints an answer: as JSON, as the given table, or as its sentence."""
-        if self.wants_json:
-            click.echo(json.dumps(answer, indent=2))
+    def print_result(self, response: Mapping[str, Any], view: RenderableType | None = None) -> None:
+        """Print the response as JSON with --json. Otherwise print `view`, or else the message."""
+        if self.is_json_output:
+            click.echo(json.dumps(response, indent=2))
         else:
-            output.show(str(answer["message"]) if picture is None else picture)
+            output.print_view(str(response["message"]) if view is None else view)
 
-    def tell(self, sentence: str, style: str = "") -> None:
-        """Says something beside the answer, where no program reads that."""
-        output.console(stderr=True).print(sentence, style=style)
+    def confirm(self, question: str, *, yes: bool, skip_options: str = "--yes") -> None:
+        """Ask the user to confirm a change, and return only if the change may proceed.
 
-    def confirm(self, question: str, *, yes: bool, needs: str = "--yes") -> None:
-        """Asks before something moves; `needs` are the options that do it without a question.
+        Args:
+            question: The text of the prompt.
+            yes: True if the user passed --yes, which skips the prompt.
+            skip_options: The options to suggest if there is no terminal for the prompt.
 
         Raises:
-            CommandError: nobody is there to ask, or the answer is no.
+            CommandError: Standard input is not a terminal, or the user declined.
         """
         if yes:
             return
         if not sys.stdin.isatty():
-            raise CommandError(f"nobody is there to ask: add {needs} to do it", Exit.USAGE)
+            message = f"Cannot prompt without a terminal. Pass {skip_options}."
+            raise CommandError(message, ExitCode.USAGE)
         if not click.confirm(question, err=True):
-            raise CommandError("nothing was done", Exit.DECLINED)
+            raise CommandError("Nothing was changed.", ExitCode.DECLINED)
 
 
-def complete_cluster(context: click.Context, _parameter: Any, begun: str) -> list[str]:
-    """The clusters' names for the shell; none where the control plane does not answer."""
+def complete_cluster(click_context: click.Context, _parameter: Any, prefix: str) -> list[str]:
+    """Return the cluster names that start with `prefix`, for shell completion, or [] on errors."""
     try:
-        known = context.ensure_object(Context).plane.ask("list", limit=1_000)["clusters"]
+        response = click_context.ensure_object(Context).control_plane.send("list", limit=1_000)
     except CommandError:
         return []
-    return sorted(cluster["cluster"] for cluster in known if cluster["cluster"].startswith(begun))
+    names = (cluster["cluster"] for cluster in response["clusters"])
+    return sorted(name for name in names if name.startswith(prefix))
 
 
-def _note(context: click.Context, parameter: click.Parameter, value: Any) -> None:
+def _store_option(click_context: click.Context, parameter: click.Parameter, value: Any) -> None:
+    """Save a global option in `Context.options`.
+
+    Click calls this function for both the group and the subcommand. An option that was not given
+    is skipped, so that the subcommand does not erase a value from before the command name.
+    """
     if value and parameter.name:
-        context.ensure_object(Context).chosen[parameter.name] = value
+        click_context.ensure_object(Context).options[parameter.name] = value
 
 
-def together(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
-    """One decorator for several, as if they were written one below the other."""
+def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
+    """Return one decorator that has the effect of stacking the given decorators, top to bottom."""
     return lambda command: reduce(lambda inner, outer: outer(inner), decorators[::-1], command)
 
 
-_noted = partial(click.option, expose_value=False, callback=_note)
-global_options = together(
-    _noted("--stack", help="The stack's name [EIP_ARBITER_STACK]."),
-    _noted("--region", help="The region of the stack."),
-    _noted("--profile", help="The profile of your AWS configuration."),
-    _noted("--json", is_flag=True, help="Print the answer as JSON."),
+_global_option = partial(click.option, expose_value=False, callback=_store_option)
+global_options = combine(
+    _global_option("--stack", help="CloudFormation stack name. Overrides EIP_ARBITER_STACK."),
+    _global_option("--region", help="AWS region of the stack."),
+    _global_option("--profile", help="AWS profile to use."),
+    _global_option("--json", is_flag=True, help="Print the response as JSON."),
 )
-common = together(global_options, click.make_pass_decorator(Context, ensure=True))
+common_options = combine(global_options, click.make_pass_decorator(Context, ensure=True))
+"""Adds the global options to a command, and passes the `Context` as the first argument."""
 cluster_argument = click.argument("cluster", required=False, shell_complete=complete_cluster)
-resource_option = click.option("--resource", help="The Pacemaker resource; left out: the only one.")
-yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask.")
-reason_option = click.option("-m", "--reason", help="Why; the history keeps it.")
+resource_option = click.option(
+    "--resource", help="Pacemaker resource. Required only if the cluster has several."
+)
+yes_option = click.option("-y", "--yes", is_flag=True, help="Do not prompt for confirmation.")
+reason_option = click.option("-m", "--reason", help="Reason to record in the history.")

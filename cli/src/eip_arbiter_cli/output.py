@@ -1,4 +1,12 @@
-"""The arbiter's answers as tables for a person. A state is always a word, never only a colour."""
+"""Renders the API function's responses as text and tables for the terminal.
+
+A view is an object that the Rich library can print. Views always show a state as a word and never
+only as a color, so that the output is also readable without colors.
+
+An address is a floating IP, and its active node is the node that currently has the address. A
+problem is a condition of a cluster that needs attention. The `cause` field of a problem is the key
+of the problem that caused it, and is empty if the problem is itself a root cause.
+"""
 
 from __future__ import annotations
 
@@ -13,167 +21,205 @@ from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
-COLOURS = {None: "green", "warning": "yellow", "critical": "bold red"}
+Json = Mapping[str, Any]
+"""A response from the API function, or an object within a response."""
+
+SEVERITY_STYLES = {None: "green", "warning": "yellow", "critical": "bold red"}
 """Text styles by severity. A cluster without problems has the severity None."""
 _SEVERITY_LABELS = {None: "ok", "info": "info", "warning": "at risk", "critical": "DOWN"}
-_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
-_PIPED_WIDTH = 1_000
-"""Into a pipe or a file a row stays one line, so that `grep` finds all of it."""
-_WHOLE = frozenset({"ADDRESS", "ACTIVE", "NODE", "INSTANCE"})
-"""Columns that are copied into other commands: a narrow terminal breaks the others' lines."""
+"""The text that a table shows for each severity."""
+_TIME_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
+"""The length in seconds and the symbol of each time unit, largest first."""
+_PIPED_WIDTH_COLUMNS = 1_000
+"""The output width for a pipe or file. Each row stays on one line, so `grep` prints all of it."""
+_NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE", "INSTANCE"})
+"""Columns that never wrap in a narrow terminal, because users copy their values into commands."""
 
 
-def console(*, stderr: bool = False) -> Console:
-    """A console that neither wraps nor colours what another program reads."""
+def create_console(*, stderr: bool = False) -> Console:
+    """Return a console that wraps and colors its output only when it writes to a terminal."""
     is_terminal = (sys.stderr if stderr else sys.stdout).isatty()
-    width = None if is_terminal else _PIPED_WIDTH
-    # What nodes and operators wrote is text, whatever brackets and colons it has.
+    width = None if is_terminal else _PIPED_WIDTH_COLUMNS
+    # Text from nodes and operators may contain brackets and colons, which Rich would otherwise
+    # interpret as markup and emoji codes.
     return Console(stderr=stderr, width=width, highlight=False, markup=False, emoji=False)
 
 
-def show(picture: RenderableType) -> None:
-    """Prints it; without the blanks at the end of a table's rows where a program reads them."""
-    to = console()
-    if to.is_terminal:
-        to.print(picture, crop=False)
+def print_view(view: RenderableType) -> None:
+    """Print a view on stdout. In a pipe or file, strip the trailing spaces from table rows."""
+    console = create_console()
+    if console.is_terminal:
+        console.print(view, crop=False)
         return
-    with to.capture() as captured:
-        to.print(picture, crop=False)
+    with console.capture() as captured:
+        console.print(view, crop=False)
     sys.stdout.write("".join(f"{line.rstrip()}\n" for line in captured.get().splitlines()))
 
 
-def age(since_ms: float | None) -> str:
-    """How long ago a moment is, in its largest unit: `3 h`; a dash for no moment."""
-    return "-" if since_ms is None else span(max(0, time.time() - since_ms / 1000))
+def print_notice(message: str, style: str = "") -> None:
+    """Print a message on stderr, so that stdout contains only the command's result."""
+    create_console(stderr=True).print(message, style=style)
 
 
-def span(seconds: float) -> str:
-    """A duration in its largest unit."""
-    size, unit = next((u for u in _UNITS if seconds >= u[0]), _UNITS[-1])
-    return f"{int(seconds // size)} {unit}"
+def render_clusters(response: Json) -> RenderableType:
+    """Render a `list` response: the problems, then one row for each address.
 
-
-def clusters(answer: Mapping[str, Any]) -> RenderableType:
-    """`list`: a row for each address, in the arbiter's order, which has the worst first."""
-    table = _table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
-    for cluster in answer["clusters"]:
+    The rows keep the order of the response, which lists the most severe cluster first.
+    """
+    table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
+    for cluster in response["clusters"]:
+        # A cluster without addresses still gets one row.
         for address in cluster["addresses"] or [{}]:
-            table.add_row(_state(cluster["severity"]), cluster["cluster"], *_held(address))
-    left = answer.get("omitted", 0)
-    more = [Text(f"{left} more: --limit shows them")] if left else []
-    found = [problem for cluster in answer["clusters"] for problem in cluster["problems"]]
-    return Group(*problems([each for each in found if not each["cause"]]), table, *more)
+            state = _render_severity(cluster["severity"])
+            table.add_row(state, cluster["cluster"], *_format_address_row(address))
+    omitted = response.get("omitted", 0)
+    footer = [Text(f"{omitted} more not shown. Use --limit to show more.")] if omitted else []
+    problems = [problem for cluster in response["clusters"] for problem in cluster["problems"]]
+    root_causes = [problem for problem in problems if not problem["cause"]]
+    return Group(*_render_problems(root_causes), table, *footer)
 
 
-def status(answer: Mapping[str, Any]) -> RenderableType:
-    """`status`: the problems first, then where each address is, then each node's last report."""
-    addresses = _table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
-    for address in answer["addresses"]:
-        addresses.add_row(*_held(address))
-    nodes = _table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "SEES", "RESOURCES")
-    for node in answer["nodes"]:
-        nodes.add_row(*_node(node))
-    well = Text(f"{answer['message']}\n", style=COLOURS[None])
-    return Group(*(problems(answer["problems"], "status") or [well]), addresses, Text(), nodes)
+def render_status(response: Json) -> RenderableType:
+    """Render a `status` response: the problems, the addresses, and each node's last report."""
+    addresses = _create_table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
+    for address in response["addresses"]:
+        addresses.add_row(*_format_address_row(address))
+    nodes = _create_table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "MEMBERS", "RESOURCES")
+    for node in response["nodes"]:
+        nodes.add_row(*_format_node_row(node))
+    problems = _render_problems(response["problems"], "status")
+    summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
+    return Group(*summary, addresses, Text(), nodes)
 
 
-def problems(found: Sequence[Mapping[str, Any]], typed: str = "") -> list[RenderableType]:
-    """Each cause: the fact, why, what follows from it, and what to type if not the verb `typed`."""
+def render_history(response: Json) -> RenderableType:
+    """Render a `history` response, which lists the newest entry first.
+
+    TERM is a counter that increases each time the arbiter assigns the address to a node. RULE is
+    the ID of the rule that made the decision.
+    """
+    table = _create_table("TIME", "RESOURCE", "TERM", "RULE", "MESSAGE")
+    for entry in response["entries"]:
+        # The resource "*" marks an entry about the whole cluster.
+        resource = entry["resource"].replace("*", "-")
+        term = str(entry["term"] or "-")
+        table.add_row(format_time(entry["at"]), resource, term, entry["rule"], entry["message"])
+    return table
+
+
+def render_doctor(response: Json) -> RenderableType:
+    """Render a `doctor` response: the problems, then a table of the remaining checks."""
+    table = _create_table("RESULT", "CHECK", "FINDING")
+    # The list of checks starts with one entry for each problem. Skip those duplicates.
+    for check in response["checks"][len(response["problems"]) :]:
+        result = _render_severity(None) if check["ok"] else _render_severity("critical", "failed")
+        table.add_row(result, check["check"], check["message"])
+    summary = _render_problems(response["problems"], "doctor") or [Text(f"{response['message']}\n")]
+    return Group(*summary, table)
+
+
+def render_plan(response: Json) -> RenderableType:
+    """Render a `plan` response: where each address would move if the given node failed."""
+    table = _create_table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
+    for address in response["addresses"]:
+        is_on_other_node = address["from"] not in {None, response["node"]}
+        source = address["from"] or "none"
+        target = "stays" if is_on_other_node else address["to"] or "none"
+        reasons = "; ".join(address["reasons"]) or "-"
+        table.add_row(format_address(address), source, target, address["message"], reasons)
+    return table
+
+
+def _render_problems(problems: Sequence[Json], current_action: str = "") -> list[RenderableType]:
+    """Render each root cause with its details, its consequences and the command to run next.
+
+    Args:
+        problems: The problems from a response.
+        current_action: The name of the command that the user just ran. If a problem suggests that
+            same command, the output refers to the runbook instead.
+    """
     parts: list[RenderableType] = []
-    for each in (problem for problem in found if not problem["cause"]):
-        silenced = ", silenced" if each["silenced_until_ms"] else ""
-        about = f" ({each['key']}, for {age(each['since_ms'] or None)}{silenced})"
-        parts.append(Text.assemble((each["message"], COLOURS.get(each["severity"], "")), about))
-        # What is down has the reasons of all nodes already.
-        follow = [p for p in found if p["cause"] == each["key"] and each["severity"] != "critical"]
-        parts += [Text(f"  {p['details']}") for p in (each, *follow) if p["details"]]
-        # A line that the terminal breaks by itself is pasted as one.
-        is_typed = each.get("action") == typed
-        todo = f"See docs/runbook.md#{each['runbook']}" if is_typed else f"Run: {each['command']}"
-        parts.append(Segments([Segment(f"  {todo}\n\n")]))
+    for problem in (problem for problem in problems if not problem["cause"]):
+        silenced = ", silenced" if problem["silenced_until_ms"] else ""
+        suffix = f" ({problem['key']}, for {format_age(problem['since_ms'] or None)}{silenced})"
+        style = SEVERITY_STYLES.get(problem["severity"], "")
+        parts.append(Text.assemble((problem["message"], style), suffix))
+        related = [problem]
+        # The details of an outage (severity "critical") already include the reason for each node.
+        if problem["severity"] != "critical":
+            related += [other for other in problems if other["cause"] == problem["key"]]
+        parts += [Text(f"  {item['details']}") for item in related if item["details"]]
+        remediation = f"Run: {problem['command']}"
+        if problem.get("action") == current_action:
+            remediation = f"See docs/runbook.md#{problem['runbook']}"
+        # Rich does not wrap a Segment. If the terminal wraps the command instead, the user can
+        # still copy and paste the command as one line.
+        parts.append(Segments([Segment(f"  {remediation}\n\n")]))
     return parts
 
 
-def _held(address: Mapping[str, Any]) -> list[str]:
-    holder, since = address.get("active_node") or "nobody", age(address.get("since_ms"))
-    return [named(address), holder, since, address.get("failover", "unknown")]
+def _format_address_row(address: Json) -> list[str]:
+    """Return the cells for the columns ADDRESS, ACTIVE, SINCE and FAILOVER."""
+    active_node = address.get("active_node") or "none"
+    since = format_age(address.get("since_ms"))
+    return [format_address(address), active_node, since, address.get("failover", "unknown")]
 
 
-def _node(node: Mapping[str, Any]) -> list[str]:
+def _format_node_row(node: Json) -> list[str]:
+    """Return the cells for the columns NODE, INSTANCE, PACEMAKER, REPORT, MEMBERS and RESOURCES.
+
+    MEMBERS lists the cluster members that the node can reach. If the node has stopped reporting,
+    its states are marked as unknown and MEMBERS is empty, because the last report may be outdated.
+    """
     if node["report"] is None:
         return [node["node"], node["instance"], "-", "never", "-", "-"]
     is_silent = node.get("silent")
-    last = "unknown, last " if is_silent else ""
-    sees = [] if is_silent else sorted(set(node["members"]) - set(node["suspects"]))
+    prefix = "unknown, last " if is_silent else ""
+    # Suspects are members that the node has recently failed to reach.
+    reachable = [] if is_silent else sorted(set(node["members"]) - set(node["suspects"]))
     return [
         node["node"],
         node["instance"],
-        f"{last}{node['pacemaker']}" + ("" if node["quorate"] else ", no quorum"),
-        f"{span(node['report_age_ms'] / 1000)} ago",
-        ", ".join(sees) or "-",
-        "; ".join(f"{name} {last}{state}" for name, state in node["resources"].items()) or "-",
+        f"{prefix}{node['pacemaker']}" + ("" if node["quorate"] else ", no quorum"),
+        f"{_format_duration(node['report_age_ms'] / 1000)} ago",
+        ", ".join(reachable) or "-",
+        "; ".join(f"{name} {prefix}{state}" for name, state in node["resources"].items()) or "-",
     ]
 
 
-def history(answer: Mapping[str, Any]) -> RenderableType:
-    """`history`: newest first."""
-    table = _table("TIME", "RESOURCE", "TERM", "RULE", "WHAT AND WHY")
-    for line in answer["entries"]:
-        table.add_row(
-            local(line["at"]),
-            line["resource"].replace("*", "-"),  # a line about the whole cluster
-            str(line["term"] or "-"),
-            line["rule"],
-            line["message"],
-        )
-    return table
-
-
-def checks(answer: Mapping[str, Any]) -> RenderableType:
-    """`doctor`: the problems, then what else was checked."""
-    table = _table("RESULT", "CHECK", "FINDING")
-    for check in answer["checks"][len(answer["problems"]) :]:
-        result = _state(None) if check["ok"] else _state("critical", "failed")
-        table.add_row(result, check["check"], check["message"])
-    first = problems(answer["problems"], "doctor") or [Text(f"{answer['message']}\n")]
-    return Group(*first, table)
-
-
-def plan(answer: Mapping[str, Any]) -> RenderableType:
-    """`plan`: where each address would go, and what speaks against it."""
-    table = _table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
-    for address in answer["addresses"]:
-        stays = address["from"] not in {None, answer["node"]}
-        table.add_row(
-            named(address),
-            address["from"] or "nobody",
-            "stays" if stays else address["to"] or "nobody",
-            address["message"],
-            "; ".join(address["reasons"]) or "-",
-        )
-    return table
-
-
-def local(moment: str) -> str:
-    """The arbiter's ISO time in UTC as the time on this machine's clock, with its zone."""
-    at = datetime.fromisoformat(moment.replace("Z", "+00:00")).astimezone()  # 3.9 knows no Z
-    day = "" if at.date() == datetime.now().astimezone().date() else f"{at:%Y-%m-%d} "
-    return f"{day}{at:%H:%M:%S %Z}"
-
-
-def _state(severity: str | None, word: str = "") -> Text:
-    return Text(
-        word or _SEVERITY_LABELS.get(severity, str(severity)), style=COLOURS.get(severity, "")
-    )
-
-
-def named(address: Mapping[str, Any]) -> str:
-    """An address with its resource; a dash for none."""
+def format_address(address: Json) -> str:
+    """Return an address with its Pacemaker resource, as in "203.0.113.10 (eip)", or "-" for {}."""
     return f"{address['address']} ({address['resource']})" if address else "-"
 
 
-def _table(*columns: str) -> Table:
+def format_age(since_ms: float | None) -> str:
+    """Return the time since a Unix timestamp in milliseconds, as in "3 h", or "-" for None."""
+    return "-" if since_ms is None else _format_duration(max(0, time.time() - since_ms / 1000))
+
+
+def _format_duration(seconds: float) -> str:
+    """Return a duration, rounded down to the largest unit that fits, as in "3 h"."""
+    length, symbol = next((unit for unit in _TIME_UNITS if seconds >= unit[0]), _TIME_UNITS[-1])
+    return f"{int(seconds // length)} {symbol}"
+
+
+def format_time(timestamp: str) -> str:
+    """Convert an ISO 8601 UTC timestamp to local time with its zone. Omit the date if today."""
+    # Python 3.9 cannot parse the "Z" suffix.
+    local = datetime.fromisoformat(timestamp.replace("Z", "+00:00")).astimezone()
+    date = "" if local.date() == datetime.now().astimezone().date() else f"{local:%Y-%m-%d} "
+    return f"{date}{local:%H:%M:%S %Z}"
+
+
+def _render_severity(severity: str | None, label: str = "") -> Text:
+    """Return `label`, or else the severity's default label, in the severity's color."""
+    label = label or _SEVERITY_LABELS.get(severity, str(severity))
+    return Text(label, style=SEVERITY_STYLES.get(severity, ""))
+
+
+def _create_table(*columns: str) -> Table:
+    """Return an empty, borderless table with the given column headings."""
     table = Table(box=None, pad_edge=False, header_style="bold", padding=(0, 2, 0, 0))
     for name in columns:
-        table.add_column(name, overflow="fold", no_wrap=name in _WHOLE)
+        table.add_column(name, overflow="fold", no_wrap=name in _NO_WRAP_COLUMNS)
     return table

@@ -85,7 +85,7 @@ class TestLooking:
     ) -> None:
         answer = web.operate("status")
         answer["nodes"][0]["silent"] = True
-        output.show(output.status(answer))
+        output.print_view(output.render_status(answer))
         n1, n2 = capsys.readouterr().out.splitlines()[-2:]
         assert "unknown, last online" in n1
         assert "eip unknown, last started" in n1
@@ -142,8 +142,8 @@ class TestMoving:
         ran = run("failover", web.id)
         assert (ran.status, web.holder) == (2, "n1")
         assert "from n1 to n2" in ran.err
-        assert "add --yes --to n2 to do it" in ran.err
-        assert "add --yes to do it" in run("failover", web.id, "--to", "n2").err
+        assert "Pass --yes --to n2." in ran.err
+        assert "Pass --yes." in run("failover", web.id, "--to", "n2").err
 
     def test_a_person_sees_what_would_happen_above_the_question(
         self, run: Run, web: Cluster, shell: pytest.MonkeyPatch
@@ -157,7 +157,7 @@ class TestMoving:
         shell.setattr("sys.stdin.isatty", lambda: True, raising=False)
         shell.setattr("click.confirm", says_no)
         ran = run("switchover", web.id)
-        assert asked == ["Go on with this switchover?"]
+        assert asked == ["Proceed with this switchover?"]
         assert f"Now: {web.public_ip} (eip) is on n1" in ran.err
         assert f"Then: Pacemaker would move {web.public_ip} (eip) from n1 to n2." in ran.err
         assert ran.status == 7
@@ -165,7 +165,7 @@ class TestMoving:
 
     def test_the_same_line_typed_twice_does_not_move_it_back(self, run: Run, web: Cluster) -> None:
         unnamed = run("failover", web.id, "--yes")
-        assert (unnamed.status, "--yes needs --to" in unnamed.err) == (2, True)
+        assert (unnamed.status, "--yes requires --to" in unnamed.err) == (2, True)
         web.local.switch_over(web)
         assert (run("failover", web.id, "--to", "n2", "--yes").status, web.holder) == (3, "n2")
 
@@ -174,11 +174,11 @@ class TestMoving:
     ) -> None:
         web.say(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
         plain = run("failover", web.id, "--to", "n2", "--dry-run")
-        assert (plain.status, "`--force` tries" in plain.err) == (3, True)
+        assert (plain.status, "Use --force to try" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
         assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
-        assert "Forced, although n2 cannot run eip: Pacemaker reports “a ban”." in forced
+        assert "Forced despite this check: n2 cannot run eip: Pacemaker reports “a ban”." in forced
 
     def test_move_moves_the_address_and_the_history_knows_who(self, run: Run, web: Cluster) -> None:
         web.say(web.stands_by("n1"))
@@ -211,11 +211,11 @@ class TestMoving:
     def test_wait_gives_up_and_says_that_the_order_stands(self, run: Run, web: Cluster) -> None:
         ran = run("switchover", web.id, "--to", "n2", "--yes", "--timeout", "1")
         assert ran.status == 6
-        assert "still stands" in ran.out
+        assert "is still pending" in ran.out
         assert run("switchover", web.id, "--to", "n2", "--yes", "--no-wait").status == 0
         assert run("cancel", web.id, "--yes").status == 0
         again = run("cancel", web.id, "--yes")
-        assert (again.status, "no order stands" in again.err) == (3, True)
+        assert (again.status, "No failover request is pending" in again.err) == (3, True)
 
     def test_a_refusal_has_a_status_of_its_own(self, run: Run, web: Cluster) -> None:
         ran = run("failover", web.id, "--to", "n1", "--yes")
@@ -254,7 +254,10 @@ class TestErrors:
     def test_the_stack_may_have_any_name(self, run: Run, shell: pytest.MonkeyPatch) -> None:
         assert run("dashboard", "--stack", "eip-arbiter").status == 0
         wrong = run("--stack", "other", "dashboard")
-        assert (wrong.status, "no stack other in eu-central-1" in wrong.err) == (2, True)
+        assert (wrong.status, "Stack other does not exist in eu-central-1" in wrong.err) == (
+            2,
+            True,
+        )
         shell.setattr("eip_arbiter_cli.client.DEFAULT_STACK", "renamed")
         assert run("dashboard").status == 0
 
@@ -264,12 +267,12 @@ class TestErrors:
         for _ in range(2):
             healthy(new_cluster())
         ran = run("status")
-        assert (ran.status, "name the cluster: web-" in ran.err) == (2, True)
+        assert (ran.status, "Specify a cluster: web-" in ran.err) == (2, True)
 
     @pytest.mark.usefixtures("web")
     def test_of_a_mistyped_cluster_it_says_which_there_are(self, run: Run) -> None:
         ran = run("status", "wbe")
-        assert ran.err.startswith("eip-arbiter: refused: no cluster 'wbe'; there ")
+        assert ran.err.startswith("eip-arbiter: refused: Unknown cluster 'wbe'. Known clusters: ")
         assert "web-" in ran.err
         assert ran.status == 3
 
@@ -280,12 +283,12 @@ class TestErrors:
         file.write_text("[eip-arbiter]\nstack = filed\nregion = eu-west-1\nprofile = filed\n")
         shell.setenv("EIP_ARBITER_CONFIG", str(file))
         named = ("stack", "region", "profile")
-        assert [Context().setting(name) for name in named] == ["filed", "", ""]
+        assert [Context().get_setting(name) for name in named] == ["filed", "", ""]
         for variable in ("AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ACCESS_KEY_ID"):
             shell.delenv(variable)
         shell.setenv("EIP_ARBITER_STACK", "exported")
-        assert [Context().setting(name) for name in named] == ["exported", "eu-west-1", "filed"]
-        assert Context({"stack": "typed"}).setting("stack") == "typed"
+        assert [Context().get_setting(name) for name in named] == ["exported", "eu-west-1", "filed"]
+        assert Context({"stack": "typed"}).get_setting("stack") == "typed"
 
     def test_the_configuration_gives_defaults_and_refuses_what_it_does_not_know(
         self, run: Run, web: Cluster, tmp_path: Path, shell: pytest.MonkeyPatch
@@ -296,7 +299,7 @@ class TestErrors:
         assert run("status", "--json").answer["cluster"] == web.id
         file.write_text("[eip-arbiter]\nclutser = web\n")
         ran = run("status")
-        assert (ran.status, "does not know clutser" in ran.err) == (2, True)
+        assert (ran.status, "unknown settings: clutser" in ran.err) == (2, True)
 
 
 @pytest.mark.parametrize("shell_name", ["bash", "zsh", "fish"])

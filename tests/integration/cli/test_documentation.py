@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 import pytest
-from eip_arbiter_cli.client import MEANINGS
+from eip_arbiter_cli.client import EXIT_CODE_DESCRIPTIONS
 from eip_arbiter_cli.commands import cli
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -24,7 +24,7 @@ ELSEWHERE = [
 
 def test_it_has_every_exit_status_in_the_words_of_the_help() -> None:
     table = dict(re.findall(r"^\| (\d+) \| (.+) \|$", PAGE, re.MULTILINE))
-    assert table == {str(status.value): says for status, says in MEANINGS.items()}
+    assert table == {str(status.value): says for status, says in EXIT_CODE_DESCRIPTIONS.items()}
 
 
 def test_it_has_every_command() -> None:

@@ -24,7 +24,7 @@ CARRIES = """
 import hashlib, importlib, pkgutil, eip_arbiter_cli as cli
 for module in pkgutil.walk_packages(cli.__path__, "eip_arbiter_cli."):
     importlib.import_module(module.name)
-print(hashlib.sha256(cli.carried.installer({"bus": "b"})).hexdigest())
+print(hashlib.sha256(cli.installer.build_installer({"bus": "b"})).hexdigest())
 """
 
 
@@ -62,7 +62,7 @@ def test_on_python_39_it_carries_the_agent_and_says_the_same(
     on_39: Path, run: Run, cluster: Cluster, tmp_path: Path
 ) -> None:
     said = output(on_39 / "python", "-I", "-c", CARRIES, at=tmp_path)
-    assert said.strip() == hashlib.sha256(installer.installer({"bus": "b"})).hexdigest()
+    assert said.strip() == hashlib.sha256(installer.build_installer({"bus": "b"})).hexdigest()
     web = healthy(cluster).id
     # Not `status`: on a busy machine, the nodes of this test have fallen silent by now.
     history = output(on_39 / "eip-arbiter", "history", web, at=tmp_path)
@@ -83,7 +83,7 @@ def test_an_sdist_brings_the_agent_along_and_the_folder_alone_says_what_is_missi
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
         rest = wheel.read("eip_arbiter_cli/eip-agent.sh").partition(b"\n")[2]
     assert rest
-    assert installer.installer({}).endswith(rest)
+    assert installer.build_installer({}).endswith(rest)
     shutil.rmtree(source / "node_agent")
-    with pytest.raises(AssertionError, match="Install from a whole checkout"):
+    with pytest.raises(AssertionError, match="Install from a complete checkout"):
         build("wheel", source / "cli")

@@ -18,9 +18,9 @@ import pytest
 from botocore.client import BaseClient
 from botocore.loaders import create_loader
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
-from eip_arbiter_cli import account as ways
 from eip_arbiter_cli import installer
-from eip_arbiter_cli.client import Exit
+from eip_arbiter_cli.account import _has_internet_access
+from eip_arbiter_cli.client import ExitCode
 from integration.cli.conftest import Run
 from integration.conftest import NewCluster, moving_routes
 from support.cluster_driver import Cluster
@@ -42,8 +42,10 @@ WRITES = ("Create", "Delete", "Modify", "Attach", "Detach", "Associate", "Disass
 def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: EmbeddedAws) -> None:
     """It says where it lies and what it would set; test_way_in.py has the real one."""
     script = 'echo "$0 $(stat -c %a "$(dirname "$0")") {}"\n'
-    monkeypatch.setattr(installer, "installer", lambda s: script.format(sorted(s.items())).encode())
-    monkeypatch.setattr(installer, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(
+        installer, "build_installer", lambda s: script.format(sorted(s.items())).encode()
+    )
+    monkeypatch.setattr(installer, "POLL_INTERVAL_SECONDS", 0.01)
     # The arbiter that moves routes is in this process: see `moving_routes`.
     monkeypatch.setitem(aws.stack.parameters, "EnableOverlayIps", "true")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
@@ -138,10 +140,10 @@ def shell(script: str) -> subprocess.CompletedProcess[str]:
 def test_it_tags_what_is_there_and_the_arbiter_moves_nothing(run: Run, both: Cluster) -> None:
     since = both.aws.journal.now()
     ran = run(*whole(both))
-    assert ran.status == Exit.OK, ran.err
+    assert ran.status == ExitCode.OK, ran.err
     assert facts(both) == joined(both)
     assert ran.answer["settings"]["resources"] == "eip vip"
-    assert ran.answer["message"].endswith(f"then here: eip-arbiter doctor {both.id}")
+    assert ran.answer["message"].endswith(f"Then run here: eip-arbiter doctor {both.id}")
     moving_routes(both.aws, both.local)
     runs = both.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
@@ -163,7 +165,7 @@ def test_repeated_it_changes_nothing_and_needs_only_the_name(run: Run, both: Clu
 def test_without_a_yes_it_only_shows(run: Run, web: Cluster) -> None:
     since = web.aws.journal.now()
     ran = run(*(word for word in whole(web) if word != "--yes"))
-    assert ran.status == Exit.USAGE
+    assert ran.status == ExitCode.USAGE
     assert f"attach the stack's node policy to the role role-of-{web.id}" in ran.err
     assert f"tag the Elastic IP {web.public_ip}: eip-arbiter:cluster={web.id}" in ran.err
     assert (writes(web.aws, since), web.aws.s3.buckets) == ([], {})
@@ -229,7 +231,7 @@ def test_killed_after_each_change_it_is_simply_run_again(run: Run, both: Cluster
         assert facts(both) == joined(both)
         assert_installers_expire(aws)
         del aws.s3.buckets[BUCKET]
-        assert run("leave", both.id, "--yes").status == Exit.OK
+        assert run("leave", both.id, "--yes").status == ExitCode.OK
         ec2(both).modify_network_interface_attribute(**checks, SourceDestCheck={"Value": True})
     assert number == 14, "policy, 4 + 2 tags, source/destination check, 3 of S3, 2 commands"
     assert moved(aws, since) == []
@@ -268,7 +270,7 @@ def test_an_address_stays_on_its_second_interface(run: Run, web: Cluster) -> Non
         ec2(web).attach_network_interface(**place, DeviceIndex=1)
     address = {"AllocationId": web.world.addresses["eip"].allocation_id}
     ec2(web).associate_address(**address, NetworkInterfaceId=made["n1"], AllowReassociation=True)
-    assert run(*whole(web)).status == Exit.OK
+    assert run(*whole(web)).status == ExitCode.OK
     assert {name: facts(web)[name]["interface"] for name in made} == made
 
 
@@ -281,26 +283,26 @@ def test_what_is_in_the_way_is_named_before_any_change(
 
     def refusal(*arguments: str) -> str:
         ran = run("join", both.id, *arguments, "--yes")
-        assert (ran.status, writes(both.aws, since)) == (Exit.REFUSED, [])
+        assert (ran.status, writes(both.aws, since)) == (ExitCode.REFUSED, [])
         return ran.err
 
     interface = both.world.nodes["n1"].interface_id
     assert f"{ip} is in use on {interface} of {n1}" in refusal("--node", n2, "--address", ip)
-    assert f"is in use on {interface} by rtb-" in refusal("--node", n2, "--address", VIP)
+    assert f"is in use on {interface} via rtb-" in refusal("--node", n2, "--address", VIP)
     assert f"eip-arbiter leave {other.id}" in refusal("--node", other.instance("n1"))
     assert f"eip-arbiter leave {other.id}" in refusal(*nodes, "--address", other.public_ip)
     assert "i-0123456789abcdef0 is terminated, or" in refusal("--node", "i-0123456789abcdef0")
     assert "--node INSTANCE-ID" in refusal("--address", ip)
     assert "--address ADDRESS" in refusal(*nodes)
     assert "add --route-table" in refusal(*nodes, "--address", "10.99.0.11")
-    assert "one IP address" in refusal(*nodes, "--address", "10.99.0.0/24")
+    assert "a single IP address" in refusal(*nodes, "--address", "10.99.0.0/24")
     assert "VPC's range" in refusal(*nodes, "--address", "10.0.9.9", "--route-table", tables[0])
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(both.aws.stack.parameters, "EnableOverlayIps", "false")
         assert "EnableOverlayIps=true" in refusal(*nodes, "--address", VIP)
     route = {"RouteTableId": tables[0], "DestinationCidrBlock": f"{VIP}/32"}
     ec2(both).replace_route(**route, NetworkInterfaceId=both.world.nodes["n2"].interface_id)
-    assert "leads to several nodes" in refusal(*nodes, "--address", VIP)
+    assert "is routed to several nodes" in refusal(*nodes, "--address", VIP)
     stack = [{"Key": "eip-arbiter:stack", "Value": "old"}]
     ec2(both).create_tags(Resources=[both.world.addresses["eip"].allocation_id], Tags=stack)
     assert "--stack old" in refusal(*nodes, "--address", ip)
@@ -338,11 +340,11 @@ def test_it_warns_until_the_nodes_have_a_way_without_the_address(run: Run, web: 
         answer = run(*whole(web)).answer
         return " ".join(answer["warnings"]), answer["settings"]["function_url"] != "none"
 
-    assert "(n1) reaches AWS only by its public IPv4 address" in way()[0]
+    assert "(n1) reaches AWS only through its public IPv4 address" in way()[0]
     service = f"com.amazonaws.{web.aws.region}"
     tables = [main["RouteTableId"]]
     ec2(web).create_vpc_endpoint(VpcId=vpc, ServiceName=f"{service}.dynamodb", RouteTableIds=tables)
-    assert "Give it IPv6" in way()[0]
+    assert "Add IPv6" in way()[0]
     private = {"VpcEndpointType": "Interface", "PrivateDnsEnabled": True, "SubnetIds": [subnet]}
     ec2(web).create_vpc_endpoint(VpcId=vpc, ServiceName=f"{service}.events", **private)
     assert way() == ("", False)
@@ -372,13 +374,13 @@ def test_it_warns_until_the_nodes_have_a_way_without_the_address(run: Run, web: 
 )
 def test_which_ways_outlast_a_move(interface: Any, route: Any, works: bool) -> None:
     node = {"NetworkInterfaces": [{"Attachment": {"DeviceIndex": 0}, **interface}]}
-    assert ways._has_internet(node, {"Routes": [route]}, ["203.0.113.10"]) is works  # noqa: SLF001
+    assert _has_internet_access(node, {"Routes": [route]}, ["203.0.113.10"]) is works
 
 
 def test_the_line_runs_only_the_file_that_was_meant_and_ends(run: Run, web: Cluster) -> None:
     ran = run(*(word for word in whole(web) if word != "--json"))
     line, _, last = ran.out.strip().splitlines()
-    assert last.startswith("Within an hour, paste the line above on i-")
+    assert last.startswith("Within an hour, paste the command above on i-")
     path, mode, settings = shell(line).stdout.removeprefix("by sudo\n").split(" ", 2)
     assert (mode, Path(path).parent.exists()) == ("700", False)
     assert f"('cluster_id', '{web.id}')" in settings
@@ -443,8 +445,8 @@ def test_join_changes_nothing_if_it_did_not_create_the_bucket(
     before, since = copy.deepcopy(web.aws.s3.buckets), web.aws.journal.now()
     ran = run(*whole(web))
     assert web.aws.s3.buckets == before
-    assert (ran.status, writes(web.aws, since)) == (Exit.REFUSED, [])
-    assert run(*whole(web, "--save", str(tmp_path / "agent.sh"))).status == Exit.OK
+    assert (ran.status, writes(web.aws, since)) == (ExitCode.REFUSED, [])
+    assert run(*whole(web, "--save", str(tmp_path / "agent.sh"))).status == ExitCode.OK
     assert web.aws.s3.buckets == before
 
 
@@ -457,7 +459,7 @@ def test_join_leaves_a_bucket_alone_that_appears_after_the_plan(
     monkeypatch.setattr("eip_arbiter_cli.options.Context.confirm", create_bucket)
     ran = run(*whole(web))
     assert web.aws.s3.buckets == {BUCKET: Bucket(web.aws.account_id)}
-    assert ran.status == Exit.REFUSED
+    assert ran.status == ExitCode.REFUSED
 
 
 def test_join_keeps_rules_and_objects_that_a_user_added_to_its_bucket(
@@ -468,7 +470,7 @@ def test_join_keeps_rules_and_objects_that_a_user_added_to_its_bucket(
     installers = set(bucket.objects)
     bucket.lifecycle, bucket.objects["notes.txt"] = USER_LIFECYCLE, b"keep"
     for _ in range(2):
-        assert run(*whole(web)).status == Exit.OK
+        assert run(*whole(web)).status == ExitCode.OK
         assert list_expiring_keys(web.aws) == installers
         first, _ours = read_lifecycle_rules(web.aws)
         assert first["ID"] == "logs"
@@ -497,11 +499,11 @@ def test_systems_manager_installs_where_it_can(
     spared: list[str] = []
     shells |= {n1: lambda _: shell("echo no space >&2; false"), n2: spared.append}  # type: ignore[dict-item]
     ran = run(*whole(web))
-    assert (ran.status, spared) == (Exit.PROBLEMS, [])
+    assert (ran.status, spared) == (ExitCode.PROBLEMS, [])
     assert "  | no space\n" in ran.err
-    monkeypatch.setattr(installer, "NODE_SECONDS", 0.1)
+    monkeypatch.setattr(installer, "INSTALL_TIMEOUT_SECONDS", 0.1)
     shells[n1] = lambda _: shell("sleep 5")
-    assert run(*whole(web)).status == Exit.TIMEOUT
+    assert run(*whole(web)).status == ExitCode.TIMEOUT
     web.aws.faults.set("error", operation="SendCommand", code="AccessDeniedException", status=400)
     ran = run(*whole(web))
     assert ran.answer["by_hand"] == [n1, n2]
@@ -515,11 +517,11 @@ def test_systems_manager_installs_where_it_can(
 def test_a_missing_permission_is_named(run: Run, web: Cluster, action: str, code: str) -> None:
     web.aws.faults.set("error", operation=action.partition(":")[2], code=code, status=403)
     ran = run(*whole(web))
-    assert (ran.status, ran.answer["message"]) == (5, f"you lack the permission {action}")
+    assert (ran.status, ran.answer["message"]) == (5, f"Missing permission {action}")
 
 
 def in_use(run: Run, cluster: Cluster) -> Cluster:
-    assert run(*whole(cluster)).status == Exit.OK
+    assert run(*whole(cluster)).status == ExitCode.OK
     cluster.settle_on_n1()
     return cluster
 
@@ -537,17 +539,17 @@ def named_by_remove(aws: EmbeddedAws) -> list[str]:
 def test_leave_waits_for_each_node_and_silence_is_no_word(run: Run, web: Cluster) -> None:
     before = facts(in_use(run, web))
     ran = run("leave", web.id, "--yes", "--gone", "n1", "--gone", "n2")
-    assert ran.status == Exit.REFUSED
+    assert ran.status == ExitCode.REFUSED
     assert "Type on n1, then on n2: sudo eip-agent setup --leave" in ran.err
     web.local.now_ms -= 600_000
     says_it_left(web, "n1")
     web.local.hear(web.stands_by("n2", cause="shutdown"))
     ran = run("leave", web.id, "--yes")
-    assert (ran.status, facts(web)) == (Exit.REFUSED, before)
+    assert (ran.status, facts(web)) == (ExitCode.REFUSED, before)
     assert ran.err.rstrip().endswith("add: --gone n2")
-    assert run("leave", web.id, "--gone", "n2").status == Exit.USAGE
+    assert run("leave", web.id, "--gone", "n2").status == ExitCode.USAGE
     assert facts(web) == before
-    assert run("leave", web.id, "--yes", "--gone", "n2").status == Exit.OK
+    assert run("leave", web.id, "--yes", "--gone", "n2").status == ExitCode.OK
     assert facts(web) == {}
 
 
@@ -562,12 +564,12 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
     web.operate("pause", minutes=60)
     assert web.id in run("list").out
     assert web.id in named_by_remove(web.aws)
-    assert run("leave", web.id, "--yes", "-m", "why not").status == Exit.OK
+    assert run("leave", web.id, "--yes", "-m", "why not").status == ExitCode.OK
     assert web.id not in run("list", "--json").out
     assert web.id not in named_by_remove(web.aws)
-    assert run("doctor", web.id).status == Exit.REFUSED
+    assert run("doctor", web.id).status == ExitCode.REFUSED
     assert "why not" in run("history", web.id, "--json").out
-    assert run("leave", web.id).out.startswith(f"The stack has nothing of {web.id}.")
+    assert run("leave", web.id).out.startswith(f"Nothing to remove for {web.id}.")
     for _ in range(3):
         watched.look(120)
     later = watched.heard.said[len(opened) :]
@@ -575,7 +577,7 @@ def test_after_leave_nothing_is_left_and_it_can_join_again(run: Run, web: Cluste
         (PROBLEM_RESOLVED, each.detail["key"]) for each in opened
     }
     assert (watched.gauges[-1], watched.watch.fleet_store.list_cluster_ids()) == (CALM, frozenset())
-    assert run(*whole(web)).status == Exit.OK
+    assert run(*whole(web)).status == ExitCode.OK
     web.local.hear(web.runs("n1", awaiting=("eip",)))
     assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
     assert web.snapshot.table_id != table_id, "its terms begin again"
@@ -597,7 +599,7 @@ def test_leave_killed_after_each_change_is_simply_run_again(run: Run, both: Clus
         both.local.wait(600)
         says_it_left(both, "n1", "n2")
         was_killed = killed_after(number, lambda: run("leave", both.id, "--yes"))
-        assert run("leave", both.id, "--yes").status == Exit.OK
+        assert run("leave", both.id, "--yes").status == ExitCode.OK
         assert (facts(both), both.snapshot.is_empty) == ({}, True)
         if not was_killed:
             break
@@ -613,7 +615,7 @@ def test_leave_keeps_what_another_cluster_needs(
     run(*whole(other))
     theirs = [{"Key": "eip-arbiter:route:10.99.0.11/32", "Value": other.id}]
     ec2(both).create_tags(Resources=[both.world.overlays["vip"].tables[0]], Tags=theirs)
-    assert f"the cluster {other.id} uses it" in run("leave", both.id, "--yes").err
+    assert f"cluster {other.id} uses it" in run("leave", both.id, "--yes").err
     kept = {"routes": "yes", "route:10.99.0.11/32": other.id}
     assert facts(both) == {"table0": kept, "policy": True}
     run("leave", other.id, "--yes")

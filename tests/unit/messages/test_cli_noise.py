@@ -25,7 +25,7 @@ from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter_cli import commands
 from eip_arbiter_cli.__main__ import main
-from eip_arbiter_cli.client import ControlPlane, Exit
+from eip_arbiter_cli.client import ControlPlane, ExitCode
 from eip_contract.report import ReasonCode, RequestProgress
 from simulation.memory_store import MemoryStore
 from support.builders import NOW, POLICY, node_report
@@ -126,7 +126,7 @@ class Scenario:
     """
 
     command: str
-    status: Exit
+    status: ExitCode
     prints: str = ""
     progress_lines: int = 0
     request_outcome: str | None = None
@@ -144,33 +144,35 @@ TAKEOVER: list[Step] = [
     (2, {"request": progress("done"), "state": "started"}),
 ]
 SCENARIOS = {
-    "completed": Scenario(SWITCHOVER, Exit.OK, "", 5, "completed", steps=TAKEOVER),
+    "completed": Scenario(SWITCHOVER, ExitCode.OK, "", 5, "completed", steps=TAKEOVER),
     "failed": Scenario(
-        SWITCHOVER, Exit.PROBLEMS, "", 1, "failed", steps=[(2, {"request": progress("failed")})]
+        SWITCHOVER, ExitCode.PROBLEMS, "", 1, "failed", steps=[(2, {"request": progress("failed")})]
     ),
     "canceled": Scenario(
-        SWITCHOVER, Exit.PROBLEMS, "", 1, "canceled", steps=[{"action": "cancel"}]
+        SWITCHOVER, ExitCode.PROBLEMS, "", 1, "canceled", steps=[{"action": "cancel"}]
     ),
     "replaced": Scenario(
         SWITCHOVER,
-        Exit.PROBLEMS,
+        ExitCode.PROBLEMS,
         "",
         1,
         "replaced",
         steps=[{"action": "failover", "target": "n2", "wait_seconds": 0}],
     ),
-    "still pending": Scenario(f"{SWITCHOVER} --timeout 4", Exit.TIMEOUT, REQUEST_ID, 2),
-    "needs force": Scenario(SWITCHOVER, Exit.REFUSED, "`--force`", standby=BANNED),
-    "throttled": Scenario(SWITCHOVER, Exit.REFUSED, "or use `--force`", is_throttled=True),
-    "forced": Scenario(f"{SWITCHOVER} --force --dry-run", Exit.OK, "Forced", standby=BANNED),
-    "already active": Scenario("switchover web --to n1 --yes", Exit.REFUSED),
-    "unknown cluster": Scenario("status www", Exit.REFUSED, "no cluster 'www'; there is: web"),
-    "status": Scenario("status web", Exit.PROBLEMS, "Run: ", standby=BANNED),
-    "doctor": Scenario("doctor web", Exit.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
-    "list": Scenario("list", Exit.OK),
-    "history": Scenario("history web", Exit.OK, "R050"),
-    "plan": Scenario("plan web", Exit.OK),
-    "plan without a standby": Scenario("plan web", Exit.PROBLEMS, standby=BANNED),
+    "still pending": Scenario(f"{SWITCHOVER} --timeout 4", ExitCode.TIMEOUT, REQUEST_ID, 2),
+    "needs force": Scenario(SWITCHOVER, ExitCode.REFUSED, "--force", standby=BANNED),
+    "throttled": Scenario(SWITCHOVER, ExitCode.REFUSED, "or use --force", is_throttled=True),
+    "forced": Scenario(f"{SWITCHOVER} --force --dry-run", ExitCode.OK, "Forced", standby=BANNED),
+    "already active": Scenario("switchover web --to n1 --yes", ExitCode.REFUSED),
+    "unknown cluster": Scenario(
+        "status www", ExitCode.REFUSED, "Unknown cluster 'www'. Known clusters: web"
+    ),
+    "status": Scenario("status web", ExitCode.PROBLEMS, "Run: ", standby=BANNED),
+    "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
+    "list": Scenario("list", ExitCode.OK),
+    "history": Scenario("history web", ExitCode.OK, "R050"),
+    "plan": Scenario("plan web", ExitCode.OK),
+    "plan without a standby": Scenario("plan web", ExitCode.PROBLEMS, standby=BANNED),
 }
 
 
@@ -189,7 +191,7 @@ def run_scenario(
         patch.setattr(commands, "time", clock)
         patch.setattr("uuid.uuid4", lambda: SimpleNamespace(hex="0"))
         patch.setattr(ControlPlane, "_invoke", stack.invoke)
-        patch.setattr(ControlPlane, "where", "eip-arbiter")
+        patch.setattr(ControlPlane, "description", "eip-arbiter")
         patch.setattr("sys.argv", ["eip-arbiter", *scenario.command.split()])
         with pytest.raises(SystemExit) as ended:
             main()
