@@ -9,6 +9,7 @@ import click
 
 from eip_arbiter_cli.client import CommandError, ExitCode
 from eip_arbiter_cli.commands import cli
+from eip_arbiter_cli.debug import logger
 from eip_arbiter_cli.options import Context
 
 
@@ -25,6 +26,7 @@ def main() -> None:
     try:
         exit_code = cli.main(prog_name="eip-arbiter", standalone_mode=False, obj=context)
     except CommandError as error:
+        logger.debug("Command failed", exc_info=True)
         outcome = error.exit_code.name.lower()
         click.echo(f"eip-arbiter: {outcome}: {error}", err=True)
         _print_json_error(outcome, str(error))
@@ -34,6 +36,7 @@ def main() -> None:
         _print_json_error("usage", error.format_message())
         exit_code = error.exit_code
     except (click.Abort, KeyboardInterrupt):
+        logger.debug("Command interrupted", exc_info=True)
         note = f". Failover request {context.request_id} is still pending. Use `cancel` to stop it."
         click.echo(f"\neip-arbiter: interrupted{note if context.request_id else ''}", err=True)
         exit_code = ExitCode.INTERRUPTED

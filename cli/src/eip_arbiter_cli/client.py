@@ -28,6 +28,8 @@ import boto3
 from botocore import exceptions
 from botocore.config import Config
 
+from eip_arbiter_cli.debug import log_aws_request, log_aws_response, logger, redact
+
 DEFAULT_STACK = "eip-arbiter"
 """The stack name to try first if the user does not specify a stack."""
 READ_ONLY_ACTIONS = frozenset({"list", "status", "history", "plan", "doctor"})
@@ -75,14 +77,14 @@ EXIT_CODE_DESCRIPTIONS = {
 
 
 class CommandError(Exception):
-    """An error that ends the command with a message for the user.
+    """An error that ends the command with a message for the user. Secrets are redacted from it.
 
     Attributes:
         exit_code: The exit code of the process.
     """
 
     def __init__(self, message: str, exit_code: ExitCode) -> None:
-        super().__init__(message)
+        super().__init__(redact(message))
         self.exit_code = exit_code
 
 
@@ -159,7 +161,10 @@ class ControlPlane:
         """Return the boto3 session for the selected region and profile."""
         # boto3 reads only AWS_DEFAULT_REGION, but the AWS CLI and Terraform read AWS_REGION first.
         region = self.region or os.environ.get("AWS_REGION")
-        return boto3.Session(region_name=region, profile_name=self.profile or None)
+        session = boto3.Session(region_name=region, profile_name=self.profile or None)
+        session.events.register("before-call", log_aws_request)
+        session.events.register("after-call", log_aws_response)
+        return session
 
     def create_client(self, service: str, **config_options: Any) -> Any:
         """Return a boto3 client with short timeouts. `config_options` go to botocore's Config."""
@@ -281,9 +286,11 @@ class ControlPlane:
         client = self.create_client("lambda")
         # If the response to a write is lost, the write may still have been applied.
         exit_code = ExitCode.UNREACHABLE if action in READ_ONLY_ACTIONS else ExitCode.UNKNOWN
+        logger.debug("API request function=%s payload=%s", function, json.dumps(payload))
         with translate_aws_errors(no_response_code=exit_code):
             response = client.invoke(FunctionName=function, Payload=json.dumps(payload).encode())
         body = json.loads(response["Payload"].read() or b"null")
+        logger.debug("API response body=%s", json.dumps(body))
         if response.get("FunctionError") or not isinstance(body, dict):
             details = body.get("errorMessage", body) if isinstance(body, dict) else body
             command = f"aws logs tail /aws/lambda/{self.stack_name}-api --since 15m"

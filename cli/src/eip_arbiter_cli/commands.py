@@ -91,10 +91,10 @@ class OrderedGroup(click.Group):
         return list(self.commands)
 
 
-# "\b" stops Click from rewrapping the paragraph that follows.
+# In help texts, "\b" stops Click from rewrapping the paragraph that follows.
 @click.group(
     cls=OrderedGroup,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    context_settings={"help_option_names": ["-h", "--help"], "show_default": True},
     epilog=f"\b\nExit status:\n{_EXIT_CODE_HELP}\n\nYou can omit [CLUSTER] if there is only one.",
 )
 @click.version_option(__version__, prog_name="eip-arbiter")
@@ -110,11 +110,17 @@ def cli() -> None:
 
 
 @cli.command("list")
-@click.option("--limit", type=click.IntRange(1, 10_000), help="Maximum number of clusters.")
+@click.option("--limit", type=click.IntRange(1, 10_000), default=100, help="Clusters to show.")
 @_watch_option
 @common_options
-def list_clusters(context: Context, limit: int | None, watch: bool) -> ExitCode:
-    """List all clusters, with the most severe problems first."""
+def list_clusters(context: Context, limit: int, watch: bool) -> ExitCode:
+    """List all clusters, with the most severe problems first.
+
+    \b
+    Examples:
+      eip-arbiter list
+      eip-arbiter list --watch
+    """
 
     def query() -> tuple[Json, RenderableType, ExitCode]:
         response = context.control_plane.send("list", limit=limit)
@@ -130,7 +136,12 @@ def list_clusters(context: Context, limit: int | None, watch: bool) -> ExitCode:
 @_watch_option
 @common_options
 def status(context: Context, cluster: str | None, watch: bool) -> ExitCode:
-    """Show the problems, addresses and nodes of a cluster."""
+    """Show the problems, addresses and nodes of a cluster.
+
+    \b
+    Example:
+      eip-arbiter status web
+    """
     cluster = context.resolve_cluster(cluster)
 
     def query() -> tuple[Json, RenderableType, ExitCode]:
@@ -167,10 +178,15 @@ def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
 
 @cli.command()
 @options.cluster_argument
-@click.option("--limit", type=click.IntRange(1, 100), help="Maximum number of entries.")
+@click.option("--limit", type=click.IntRange(1, 100), default=20, help="Entries to show.")
 @common_options
-def history(context: Context, cluster: str | None, limit: int | None) -> None:
-    """Show recent moves and refusals, with their reasons."""
+def history(context: Context, cluster: str | None, limit: int) -> None:
+    """Show recent moves and refusals, with their reasons.
+
+    \b
+    Example:
+      eip-arbiter history web --limit 50
+    """
     cluster = context.resolve_cluster(cluster)
     response = context.control_plane.send("history", cluster=cluster, limit=limit)
     context.print_result(response, output.render_history(response))
@@ -181,7 +197,12 @@ def history(context: Context, cluster: str | None, limit: int | None) -> None:
 @click.option("--node", help="Node whose failure to simulate. Defaults to the active node.")
 @common_options
 def plan(context: Context, cluster: str | None, node: str | None) -> ExitCode:
-    """Show what would happen if a node failed now."""
+    """Show what would happen if a node failed now.
+
+    \b
+    Example:
+      eip-arbiter plan web --node n1
+    """
     cluster = context.resolve_cluster(cluster)
     if node is None:
         addresses = context.control_plane.send("status", cluster=cluster)["addresses"]
@@ -200,7 +221,12 @@ def plan(context: Context, cluster: str | None, node: str | None) -> ExitCode:
 @options.cluster_argument
 @common_options
 def doctor(context: Context, cluster: str | None) -> ExitCode:
-    """Check everything that a failover needs."""
+    """Check everything that a failover needs.
+
+    \b
+    Example:
+      eip-arbiter doctor web
+    """
     response = context.control_plane.send("doctor", cluster=context.resolve_cluster(cluster))
     context.print_result(response, output.render_doctor(response))
     return ExitCode.OK if all(check["ok"] for check in response["checks"]) else ExitCode.PROBLEMS
@@ -216,6 +242,11 @@ def switchover(context: Context, /, **arguments: Any) -> ExitCode:
 
     The service is stopped only after EC2 and Pacemaker on the target node have confirmed that the
     move would work.
+
+    \b
+    Examples:
+      eip-arbiter switchover web --dry-run
+      eip-arbiter switchover web --to n2 --yes
     """
     return _run_failover(context, "switchover", arguments)
 
@@ -226,6 +257,10 @@ def failover(context: Context, /, **arguments: Any) -> ExitCode:
     """Move a service and its floating IP (same as switchover).
 
     Both commands also work during a split-brain and when the active node is unreachable.
+
+    \b
+    Example:
+      eip-arbiter failover web --to n2
     """
     return _run_failover(context, "failover", arguments)
 
@@ -234,7 +269,12 @@ def failover(context: Context, /, **arguments: Any) -> ExitCode:
 @click.option("--force", is_flag=True, help="Allow a target that automatic failover would skip.")
 @_move_options
 def move_ip(context: Context, /, **arguments: Any) -> ExitCode:
-    """Move only the floating IP, for a service outside Pacemaker."""
+    """Move only the floating IP, for a service outside Pacemaker.
+
+    \b
+    Example:
+      eip-arbiter move-ip web --to n2
+    """
     request, _ = _confirm_move(context, "move-ip", arguments)
     response = context.control_plane.send("move-ip", **request)
     context.print_result(response)
@@ -249,7 +289,12 @@ def move_ip(context: Context, /, **arguments: Any) -> ExitCode:
 @options.reason_option
 @common_options
 def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -> None:
-    """Cancel a pending switchover or failover."""
+    """Cancel a pending switchover or failover.
+
+    \b
+    Example:
+      eip-arbiter cancel web
+    """
     cluster = context.resolve_cluster(cluster)
     cluster_status = context.control_plane.send("status", cluster=cluster)
     address = _select_address(cluster_status, fields["resource"])
@@ -445,14 +490,22 @@ def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> 
 
 @cli.command()
 @options.cluster_argument
-@click.option("--minutes", type=click.IntRange(1, 10_080), help="Pause duration.")
+@click.option("--minutes", type=click.IntRange(1, 10_080), default=60, help="Pause duration.")
 @_until_option
 @options.reason_option
 @common_options
-def pause(context: Context, /, cluster: str | None, minutes: int | None, **fields: Any) -> None:
-    """Pause automatic failover for a limited time."""
-    minutes = minutes or (None if fields["until"] else 60)
-    _send_change(context, "pause", context.resolve_cluster(cluster), minutes=minutes, **fields)
+def pause(context: Context, /, cluster: str | None, minutes: int, **fields: Any) -> None:
+    """Pause automatic failover for a limited time.
+
+    \b
+    Example:
+      eip-arbiter pause web --minutes 30 -m "kernel update"
+    """
+    source = click.get_current_context().get_parameter_source("minutes")
+    # --until replaces the default duration. If the user passed both options, the arbiter refuses.
+    if not fields["until"] or source is not click.core.ParameterSource.DEFAULT:
+        fields["minutes"] = minutes
+    _send_change(context, "pause", context.resolve_cluster(cluster), **fields)
 
 
 @cli.command()
@@ -464,6 +517,10 @@ def resume(context: Context, cluster: str | None, yes: bool, reason: str | None)
     """Resume automatic failover after a pause.
 
     If the pause prevented a failover, that failover happens immediately.
+
+    \b
+    Example:
+      eip-arbiter resume web
     """
     cluster = context.resolve_cluster(cluster)
     context.confirm(f"Resume automatic failover for {cluster}? An address may move now.", yes=yes)
@@ -481,6 +538,11 @@ def silence(context: Context, /, problem: str, days: int, **fields: Any) -> None
     """Suppress the alerts for a known problem.
 
     PROBLEM is the key that `list` and `status` show after each problem, such as web/eip/down.
+
+    \b
+    Examples:
+      eip-arbiter silence web/split-brain --days 7
+      eip-arbiter silence web/split-brain --end
     """
     minutes = None if fields["end"] or fields["until"] else days * 24 * 60
     cluster = problem.partition("/")[0]
@@ -497,6 +559,10 @@ def remove_node(context: Context, cluster: str, node: str, yes: bool, reason: st
     """Remove a node that has left the cluster permanently.
 
     NODE is a Pacemaker node name or an instance ID.
+
+    \b
+    Example:
+      eip-arbiter remove-node web n1
     """
     nodes = context.control_plane.send("status", cluster=cluster)["nodes"]
     matches = [item for item in nodes if node in (item["node"], item["instance"])]
@@ -514,7 +580,12 @@ cli.add_command(onboarding.leave)
 @cli.command()
 @common_options
 def dashboard(context: Context) -> None:
-    """Print the URL of the CloudWatch dashboard."""
+    """Print the URL of the CloudWatch dashboard.
+
+    \b
+    Example:
+      eip-arbiter dashboard
+    """
     url = context.control_plane.outputs["DashboardUrl"]
     if context.is_json_output:
         context.print_result({"outcome": "ok", "url": url, "message": url})
@@ -524,7 +595,13 @@ def dashboard(context: Context) -> None:
 
 @cli.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+@options.global_options
 def completion(shell: str) -> None:
-    """Print the completion script for a shell."""
+    """Print the completion script for a shell.
+
+    \b
+    Example:
+      eip-arbiter completion fish | source
+    """
     if completion_class := get_completion_class(shell):
         click.echo(completion_class(cli, {}, "eip-arbiter", "_EIP_ARBITER_COMPLETE").source())

@@ -75,6 +75,11 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
 
     This command does not move any address, and it is safe to run again. The default resource ID is
     eip for an Elastic IP and vip for an overlay IP.
+
+    \b
+    Examples:
+      eip-arbiter join web --address 203.0.113.10 --node i-0abc --node i-0def
+      eip-arbiter join web
     """
     addresses, resources = arguments["address"], arguments["resource"]
     if invalid := [name for name in (cluster, *resources) if not _NAME_PATTERN.match(name)]:
@@ -522,6 +527,10 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
 
     First run `eip-agent setup --leave` on each node. This command does not move any address, and it
     is safe to run again.
+
+    \b
+    Example:
+      eip-arbiter leave web
     """
     account = Account(context, cluster)
     cluster_filter = {f"tag:{TAG_CLUSTER}": [cluster]}

@@ -1,7 +1,7 @@
 """The options that the commands share, and the `Context` that every command receives.
 
-The global options select the stack and the output format. They are accepted before or after the
-command name. The control plane is the CloudFormation stack that the CLI sends its requests to.
+The global options select the stack, the output format and debug logging. They are accepted before
+or after the command name. The control plane is the CloudFormation stack that receives the requests.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import click
 from rich.console import RenderableType
 
-from eip_arbiter_cli import client, output
+from eip_arbiter_cli import client, debug, output
 from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -123,13 +123,16 @@ def complete_cluster(click_context: click.Context, _parameter: Any, prefix: str)
 
 
 def _store_option(click_context: click.Context, parameter: click.Parameter, value: Any) -> None:
-    """Save a global option in `Context.options`.
+    """Save a global option in `Context.options`, and start logging if the option is --debug.
 
     Click calls this function for both the group and the subcommand. An option that was not given
     is skipped, so that the subcommand does not erase a value from before the command name.
     """
     if value and parameter.name:
         click_context.ensure_object(Context).options[parameter.name] = value
+    # Click sets `resilient_parsing` during shell completion, where a log would garble the prompt.
+    if value and parameter.name == "debug" and not click_context.resilient_parsing:
+        debug.enable_logging()
 
 
 def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
@@ -143,6 +146,7 @@ global_options = combine(
     _global_option("--region", help="AWS region of the stack."),
     _global_option("--profile", help="AWS profile to use."),
     _global_option("--json", is_flag=True, help="Print the response as JSON."),
+    _global_option("--debug", is_flag=True, help="Log requests and tracebacks to stderr."),
 )
 common_options = combine(global_options, click.make_pass_decorator(Context, ensure=True))
 """Adds the global options to a command, and passes the `Context` as the first argument."""

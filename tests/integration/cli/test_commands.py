@@ -222,6 +222,11 @@ class TestMoving:
         assert ran.status == 3
         assert ran.err.startswith("eip-arbiter: refused: n1 holds")
 
+    def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
+        until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))
+        assert run("pause", web.id, "--until", until, "--minutes", "60").status == 3
+        assert run("pause", web.id, "--until", until).status == 0
+
     def test_pause_resume_forget(self, run: Run, web: Cluster) -> None:
         assert "paused for 60 min" in run("pause", web.id, "-m", "kernel update").out
         assert run("resume", web.id).status == 2
