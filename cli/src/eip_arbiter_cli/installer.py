@@ -154,7 +154,7 @@ class InstallerBucket:
         # S3 rejects us-east-1 as a location constraint.
         if self._region != "us-east-1":
             configuration["LocationConstraint"] = self._region
-        params = {"Bucket": self.name, "CreateBucketConfiguration": configuration}
+        params: dict[str, Any] = {"Bucket": self.name, "CreateBucketConfiguration": configuration}
         try:
             response = self.account.call(
                 "s3", "create_bucket", none_if="BucketAlreadyOwnedByYou", **params
