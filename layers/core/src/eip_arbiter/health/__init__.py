@@ -1,4 +1,6 @@
-"""One list of problems for each cluster. Whatever people read of its state comes from here.
+"""Health checks that turn a cluster's state into a list of problems.
 
-Pure but for the protocol of the reader; nothing here decides or moves anything.
+Alerts, the API and the dashboard all present that list, so that they agree with each other. This
+package never makes a failover decision and never moves a floating IP. It performs no I/O except
+through the reader that a caller passes in.
 """

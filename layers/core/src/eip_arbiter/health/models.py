@@ -1,4 +1,13 @@
-"""A problem as a value. `fleet.problems` makes the list, and everybody else prints it."""
+"""The records that describe the health of a cluster.
+
+`health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
+present. The other records hold the results of periodic checks: those of the reconciler, a Lambda
+function that checks every cluster once a minute, and those of the optional external probe. The
+results are only reported to operators. No failover rule depends on them.
+
+The *holder* of a floating IP is the node that the arbiter has assigned the IP to. Times whose names
+end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +19,13 @@ from eip_arbiter.decision.models import Node
 from eip_arbiter.ports import FloatingIps, TagScan
 
 CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")
-"""Problem severities, worst first: the service is down; a failover may not work; informational."""
+"""The problem severities, worst first.
+
+`CRITICAL` means that the service is down, `WARNING` means that a failover may not work, and `INFO`
+covers all other problems.
+"""
 SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok"}
-"""The text that people see for a cluster's severity, which is None if it has no problems."""
+"""The label to display for a cluster's severity. The key None is for a cluster without problems."""
 RUNBOOK_SECTIONS = {
     "down": "down",
     "split-brain": "split-brain",
@@ -28,27 +41,34 @@ RUNBOOK_SECTIONS = {
     "metadata": "a-node-cannot-read-its-metadata",
     "unreadable": "the-arbiter-is-unreachable",
 }
-"""The kinds, each with its section of docs/runbook.md. Among equals, the first is first."""
+"""The anchor of the section in docs/runbook.md for each kind of problem.
+
+The order matters, because problems of equal severity are listed in this order.
+"""
+TRAFFIC_DELAY_MS = 30_000
+"""How long after a move traffic may still reach the previous node. It usually takes 5 to 20 s."""
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing that is wrong with a cluster.
+    """A condition of a cluster that operators should know about.
 
     Attributes:
-        cluster: its id.
-        about: a resource, an instance id, or "" for the whole cluster.
-        kind: one of `RUNBOOK`.
-        severity: one of `SEVERITIES`.
-        sentence: the fact that matters. It contains no text but ours, and names.
-        why: the reasons, as sentences. What others wrote is quoted.
-        request: what helps, as a request to the API function, without the cluster.
-        command: the same for a shell.
-        since_ms: when it began, or when it was first seen.
-        patience_ms: people are told once it has lasted so long: a reboot takes less.
-        cause: the key of the problem that this one follows from. People hear only of that one.
-        silenced_until_ms: until then nobody is told; 0 unless it is silenced.
-        is_unconfirmed: no node is reporting, so the outage may only be a loss of contact with AWS.
+        cluster: The cluster ID.
+        subject: The affected resource name or instance ID, or "" for the whole cluster.
+        kind: The kind of problem, which is a key of `RUNBOOK_SECTIONS`.
+        severity: One of `SEVERITIES`.
+        message: A summary of the problem. Apart from names, it contains no untrusted text.
+        details: Sentences that explain the problem. Untrusted text in them is sanitized or quoted.
+        remediation: The recommended request to the API function, without the cluster ID.
+        command: The same remediation as a CLI command.
+        since_ms: When the problem began, or when it was first detected if the start is unknown.
+        grace_ms: How long the problem must last before an alert is sent. The default is longer
+            than a reboot takes.
+        cause: The key of the problem that caused this problem, or "". Only the cause is alerted.
+        silenced_until_ms: The time until which an operator has suppressed alerts, or 0.
+        is_unconfirmed: True for an outage during which no node is reporting. In that case, the
+            nodes may only have lost contact with AWS.
     """
 
     cluster: str
@@ -67,16 +87,19 @@ class Problem:
 
     @property
     def key(self) -> str:
-        """What stays the same from its beginning to its end, while the reasons change."""
+        """Return the problem's identifier, which stays the same even if the details change."""
         return "/".join(filter(None, (self.cluster, self.subject, self.kind)))
 
     @property
     def full_message(self) -> str:
-        """The fact and its reasons."""
+        """Return the message followed by the details."""
         return f"{self.message} {self.details}".rstrip()
 
     def to_json(self) -> dict[str, Any]:
-        """As answers and events have it: see `events/problem-opened.schema.json`."""
+        """Return the problem as it appears in API responses and events.
+
+        `events/problem-opened.schema.json` describes the fields.
+        """
         return {
             "key": self.key,
             "kind": self.kind,
@@ -93,17 +116,16 @@ class Problem:
         }
 
 
-# What was seen at the last looks: the watch's each minute, and those from outside.
-#
-# For those who only look: no rule decides by any of it.
-
-
 @dataclass(frozen=True, slots=True)
 class AlertState:
-    """A problem that the watch saw within the last hour, as it saw it last.
+    """The alerting state of a problem that exists now or cleared within the last hour.
 
-    `told`: the severity with which people heard of it at `told_ms`, "" unless their alert is open.
-    `times`: how often it has begun. `gone_ms`: since when it has been gone, 0 while it lasts.
+    Attributes:
+        problem: The problem as the reconciler last detected it.
+        count: How many times the problem has occurred.
+        notified_severity: The severity that the open alert reported, or "" if no alert is open.
+        notified_at_ms: When the last alert was sent, or 0 if none was sent.
+        cleared_at_ms: When the problem cleared, or 0 while the problem exists.
     """
 
     problem: Problem
@@ -115,10 +137,16 @@ class AlertState:
 
 @dataclass(frozen=True, slots=True)
 class Ec2Findings:
-    """What EC2 said against an address at the last look, and when that was.
+    """The faults that the reconciler's last check found in EC2 for one floating IP.
 
-    `elsewhere`: where it is instead of with its holder. `untold`: why EC2 did not tell of it.
-    `refusals`: EC2's codes by instance id; they may be older, since many clusters take turns.
+    Attributes:
+        at_ms: The time of the check.
+        wrong_location: A phrase that describes where the IP is if it is not on its holder, or "".
+        is_untagged: True if the IP has lost its cluster tag or was released.
+        describe_error: Why the IP's location could not be read from EC2, or "".
+        dry_run_errors: The EC2 error code of each failed dry run of a move, by the target's
+            instance ID. The codes may be older than `at_ms`, because clusters take turns at dry
+            runs in a large fleet.
     """
 
     at_ms: int = 0
@@ -128,16 +156,16 @@ class Ec2Findings:
     dry_run_errors: Mapping[str, str] = field(default_factory=dict)
 
 
-TRAFFIC_DELAY_MS = 30_000
-"""Packets follow a new association after 5 to 20 s; until then the node before gets them."""
-
-
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """What the last look from outside found of an Elastic IP.
+    """The result of the last external probe of an Elastic IP.
 
-    EC2 says where an address is; whether packets get there, only somebody outside can tell.
-    `since_ms`: since when it has been so. `why` it did not answer, "" where it did.
+    EC2 reports where an IP is, but only an external probe can show that traffic arrives there.
+
+    Attributes:
+        at_ms: The time of the probe.
+        since_ms: The time since which the probe has had this outcome.
+        error: Why the IP did not respond, or "" if it responded.
     """
 
     at_ms: int
@@ -145,15 +173,22 @@ class ProbeResult:
     error: str = ""
 
     def is_after_move(self, settled_at_ms: int) -> bool:
-        """Whether it was seen where the address was settled then, and not still where it was."""
+        """Return True if the probe ran long enough after a move to have reached the new node.
+
+        `settled_at_ms` is the time at which the move completed.
+        """
         return self.at_ms >= settled_at_ms + TRAFFIC_DELAY_MS
 
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """What the last look at a cluster found, and until when operators want to hear of a key again.
+    """The stored result of the reconciler's last check of a cluster, and the cluster's silences.
 
-    `ec2` is by resource, `episodes` by key. `tags`: what of the addresses' tags is not in force.
+    Attributes:
+        ec2: The findings for each floating IP, by resource name.
+        tag_errors: Messages about tags of floating IPs that could not be applied.
+        alerts: The alerting state of each current or recent problem, by problem key.
+        silences: The time until which an operator has suppressed alerts, by problem key.
     """
 
     ec2: Mapping[str, Ec2Findings] = field(default_factory=dict)
@@ -163,17 +198,20 @@ class CheckResult:
 
 
 class Ec2Reader(Protocol):
-    """What EC2 says without changing anything; all raise `MoveFailedError` without an answer."""
+    """Read-only access to EC2. The methods raise `Ec2Error` if an EC2 call fails."""
 
     def scan_tags(self) -> TagScan:
-        """All tagged addresses and where they are."""
+        """Return all tagged floating IPs and their current locations."""
 
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
-        """The cluster and the facts of all tagged instances, by instance id."""
+        """Return the cluster ID and the node record of each tagged instance, by instance ID."""
 
     @property
     def providers(self) -> Mapping[str, FloatingIps]:
-        """The provider of each `Address.kind`. Health checks use it only for dry runs."""
+        """Return the provider for each `Address.kind`. Health checks use it only for dry runs."""
 
     def check_reachability(self, cluster_id: str) -> Sequence[tuple[str, bool]]:
-        """Who reaches the addresses by routes, in sentences, each with whether that is fine."""
+        """Check which networks have routes to the cluster's floating IPs.
+
+        Each result is a message and a flag that is True if the check passed.
+        """

@@ -1,8 +1,20 @@
-"""The list of a cluster's problems, from its state and the last look at EC2.
+"""Detection of the problems of a cluster, and the health summaries of clusters and the fleet.
 
-One trouble is one problem with one key, however its reasons change: a standby that is lost, then
-silent, then stopped and then boots is the same `node` all along. What follows from another problem
-stays in the list and names its cause, so that it is neither told twice nor taken for over.
+`HealthChecker` is the entry point. It derives the problems from a cluster's state and from the
+stored result of the last periodic check, which the reconciler function runs once a minute.
+
+A fault keeps one problem key while its symptoms change. For example, a standby node that loses
+contact, stops reporting, shuts down and boots has the same `node` problem throughout. A problem
+that is caused by another problem stays in the list and refers to its cause, so that it is neither
+alerted separately nor mistaken for resolved.
+
+Terms:
+
+- The *holder* is the node that the arbiter has assigned a floating IP to. Users know it as the
+  active node. Every other node is a *standby node*.
+- A *failover request* is an operator's request to move the service to a specific node.
+- An *unverified* instance has the cluster's tag but has never joined the cluster in Corosync.
+- The *fleet* consists of all clusters that this deployment of the arbiter manages.
 """
 
 from __future__ import annotations
@@ -24,7 +36,6 @@ from eip_arbiter.decision.models import (
     Policy,
 )
 from eip_arbiter.health import readiness
-from eip_arbiter.health import readiness as outages
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
@@ -37,6 +48,7 @@ from eip_arbiter.health.models import (
     Problem,
 )
 from eip_arbiter.health.readiness import (
+    Outage,
     get_reported_resource,
     is_excluded_on_purpose,
     partitioned_reason,
@@ -44,13 +56,18 @@ from eip_arbiter.health.readiness import (
 )
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
-SOON_MS = 20_000
-"""Longer than a failover takes."""
-AT_WORK_MS = 120_000
-"""Longer than Pacemaker takes to stop a service and start it elsewhere, as a rule."""
-TOGETHER_MS = 300_000
-"""Problems that one fault causes have all been seen so long after it."""
-_CAUSES = {
+URGENT_GRACE_MS = 20_000
+"""How long an urgent problem must last before it is alerted. A normal failover takes less time."""
+RECOVERY_GRACE_MS = 120_000
+"""How long an outage must last before it is alerted if recovery is already in progress.
+
+Pacemaker usually needs less time than this to stop a service and start it on another node.
+"""
+SAME_FAULT_WINDOW_MS = 300_000
+"""The time after a fault within which all problems that the fault causes have been detected."""
+FLEET_READ_TIMEOUT_MS = 6_000
+"""How long a fleet check may keep reading clusters. The Lambda function times out soon after."""
+_EFFECTS_BY_CAUSE = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "multiple-active"),
     "quorum-device": ("node", "failover"),
@@ -58,380 +75,71 @@ _CAUSES = {
     "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
 }
-"""By the kind of a cause, the kinds that follow from it. The first cause that is there counts."""
+"""The kinds of problems that each kind can cause. If several causes exist, the first is used."""
 
 
 @dataclass(frozen=True)
 class AddressHealth:
-    """One address at one instant, and EC2's last word about it."""
+    """The health of one floating IP at one point in time.
+
+    Attributes:
+        context: The floating IP, the state of its cluster and the current time.
+        findings: The results of the last periodic check of the IP in EC2.
+    """
 
     context: RuleContext
     findings: Ec2Findings
 
     @cached_property
     def readiness(self) -> readiness.Readiness:
-        """What a failure of its holder would come to."""
+        """Return the prediction of whether the IP would fail over if its holder failed now."""
         return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
-    def outage(self) -> outages.Outage | None:
-        """Why nobody is served by it."""
-        return outages.find_outage(self.context, self.findings)
+    def outage(self) -> Outage | None:
+        """Return the current outage, or None if a node is or may be serving the IP."""
+        return readiness.find_outage(self.context, self.findings)
 
     @cached_property
     def running_nodes(self) -> list[str]:
-        """Who runs its resource. A node that died as it ran it has said nothing since the move."""
-        case, moved_ms = self.context, self.context.address.changed_at_ms
+        """Return the sorted names of the reachable nodes that are running the IP's resource.
+
+        A standby node counts only if it has reported since the IP last moved. Otherwise a node that
+        died while running the resource would still appear to be running it.
+        """
+        context, moved_at_ms = self.context, self.context.address.changed_at_ms
         return sorted(
             node.name
-            for node in case.state.verified_nodes.values()
-            if case.resource_state(node) == "started" and not unreachable_reason(case, node)
-            if node is case.holder or (node.report and node.report.sent_at_ms > moved_ms)
+            for node in context.state.verified_nodes.values()
+            if context.resource_state(node) == "started" and not unreachable_reason(context, node)
+            if node is context.holder or (node.report and node.report.sent_at_ms > moved_at_ms)
         )
 
     @property
     def failover(self) -> str:
-        """Whether a failover would work now: yes, no, unknown, or manual."""
+        """Return whether a failover would work now: "yes", "no", "unknown" or "manual".
+
+        "manual" means that a failover would work, but automatic failover is paused.
+        """
         if self.outage or len(self.running_nodes) > 1:
             return "no"
+        # The prediction is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.request:
             return "unknown"
-        is_held = self.readiness.verdict == "yes" and self.context.is_paused
-        return "manual" if is_held else self.readiness.verdict
-
-
-def find_problems(
-    snapshot: ClusterState,
-    addresses: list[AddressHealth],
-    seen: CheckResult,
-    now_ms: int,
-    options: str = "",
-) -> tuple[Problem, ...]:
-    """The worst first, and consequences after their cause; `options` end each command."""
-    found = dict[str, Problem]()
-    for each in _Finder(snapshot, addresses, seen).all(now_ms):
-        before = seen.alerts.get(each.key)
-        known = [
-            each.since_ms,
-            before.problem.since_ms if before and not before.cleared_at_ms else 0,
-        ]
-        silenced_ms = seen.silences.get(each.key, 0)
-        whole = replace(
-            each,
-            command=build_command(each.cluster, each.remediation, options),
-            since_ms=min(filter(None, known), default=now_ms),
-            silenced_until_ms=silenced_ms if silenced_ms > now_ms else 0,
-        )
-        found[each.key] = min(found.get(each.key, whole), whole, key=lambda p: (_rank(p), p.cause))
-    # While one address serves, the outage of another one explains nothing about its standbys.
-    is_all_down = all(each.outage for each in addresses)
-    kinds = [kind for kind in _CAUSES if kind != "down" or is_all_down]
-    caused = [replace(each, cause=_cause(each, found, kinds)) for each in found.values()]
-    return tuple(sorted(caused, key=lambda p: (_lead(p, caused), bool(p.cause), _rank(p))))
-
-
-def _rank(problem: Problem) -> tuple[int, int, str]:
-    return (
-        SEVERITIES.index(problem.severity),
-        list(RUNBOOK_SECTIONS).index(problem.kind),
-        problem.subject,
-    )
-
-
-def _lead(problem: Problem, caused: list[Problem]) -> tuple[bool, tuple[int, int, str]]:
-    """Where a problem's cause stands: what is silenced comes last."""
-    cause = next((each for each in caused if each.key == problem.cause), problem)
-    return bool(cause.silenced_until_ms), _rank(cause)
-
-
-def _cause(problem: Problem, found: dict[str, Problem], kinds: list[str]) -> str:
-    """The key of the first cause of all, "" for none."""
-    possible = [kind for kind in kinds if problem.kind in _CAUSES[kind]]
-    causes = (each for kind in possible for each in found.values() if each.kind == kind)
-    for cause in filter(None, (*causes, found.get(problem.cause))):
-        # A node that has been gone for days, or what is silenced, is no excuse for what is new.
-        is_old = problem.since_ms - cause.since_ms > TOGETHER_MS
-        if not (is_old and (cause.kind == "node" or cause.silenced_until_ms)):
-            return _cause(cause, found, kinds) or cause.key
-    return ""
-
-
-def describe_progress(case: RuleContext, order: FailoverRequest) -> str:
-    """How far an order has come."""
-    target, resource = case.state.nodes.get(order.target), case.address.resource
-    progress = target.report.request if target and target.report else None
-    name = case.node_name(order.target)
-    if progress is None:
-        return f"{name} has not seen the request yet"
-    if progress.state == "seen":
-        return f"{name} is checking with Pacemaker whether it can run {resource}"
-    states = sorted(
-        (node.name, case.resource_state(node)) for node in case.state.verified_nodes.values()
-    )
-    seen = join_names(f"{state} on {node}" for node, state in states)
-    return f"Pacemaker is moving the service to {name}: {resource} is {seen}"
-
-
-@dataclass(frozen=True)
-class _Finder:
-    """Finds each problem by itself; of two with one key, the worse one counts."""
-
-    snapshot: ClusterState
-    addresses: list[AddressHealth]
-    seen: CheckResult
-
-    def all(self, now_ms: int) -> Iterator[Problem]:
-        reports = [node.report for node in self.snapshot.verified_nodes.values() if node.report]
-        if not self.snapshot.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
-            why = f"no usable address is tagged eip-arbiter:cluster={self.snapshot.cluster_id}"
-            told = why, *map(sanitize, self.seen.tag_errors)
-            yield self._problem(
-                "tags", "", "the cluster has no floating IP", *told, severity=WARNING
-            )
-        for served in self.addresses:
-            yield from self._of_the_service(served)
-            yield from self._split_brain(served.context)
-            lead = min(each.resource for each in served.context.group)
-            down = f"{self.snapshot.cluster_id}/{lead}/down" if served.outage else ""
-            for each in (*self._of_the_holder(served), *self._of_the_standbys(served)):
-                yield replace(each, cause=down or each.cause)
-        for served in self.addresses[:1]:
-            yield from self._of_the_cluster(served.context)
-        # Retired IPs count here, because their resource names still block a new IP.
-        if self.snapshot.addresses and self.seen.tag_errors:
-            fact = "an address tag was not applied"
-            yield self._problem("tags", "", fact, *map(sanitize, self.seen.tag_errors))
-
-    def _problem(
-        self, kind: str, about: str, fact: str, *why: str, severity: str = INFO, **more: Any
-    ) -> Problem:
-        cluster, names = self.snapshot.cluster_id, [n.name for n in self.snapshot.nodes.values()]
-        begins = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
-        # A name keeps its spelling at the beginning of a sentence too.
-        kept = (*names, *self.snapshot.addresses, *self.snapshot.nodes)
-        said = (text if text.startswith(kept) else text[0].upper() + text[1:] for text in why)
-        reasons = " ".join(f"{text}." for text in said)
-        return Problem(cluster, about, kind, severity, f"{begins}{fact}.", reasons, **more)
-
-    def _of_the_service(self, served: AddressHealth) -> Iterator[Problem]:
-        case, address, order = (
-            served.context,
-            served.context.address,
-            served.context.address.request,
-        )
-        # The addresses of a group are one service.
-        lead = min(each.resource for each in case.group)
-        if outage := served.outage:
-            it = f"{self.snapshot.cluster_id} ({join_names(each.ip for each in case.group)})"
-            fact = f"DOWN: no node is serving {it}"
-            fact = (
-                fact if outage.is_confirmed else f"DOWN (unconfirmed): no node in {it} is reporting"
-            )
-            request = outages.suggest_remediation(case, served.findings)
-            yield self._problem(
-                *(
-                    "down",
-                    lead,
-                    fact,
-                    outage.reason,
-                    *outages.explain_no_takeover(case, served.readiness),
-                ),
-                severity=CRITICAL,
-                remediation=request,
-                since_ms=outage.since_ms,
-                is_unconfirmed=not outage.is_confirmed,
-                grace_ms=AT_WORK_MS if request["action"] == "status" else SOON_MS,
-            )
-        if len(served.running_nodes) > 1:
-            names = join_names(served.running_nodes)
-            fact = f"{address.resource} is active on {names} at the same time"
-            why = (
-                f"{case.node_name(address.holder)} has the floating IP",
-                "stop the service on every other node",
-            )
-            yield self._problem(
-                "multiple-active", lead, fact, *why, severity=WARNING, grace_ms=SOON_MS
-            )
-        if order:
-            target = case.node_name(order.target)
-            fact = f"the service is being moved to {target} at an operator's request"
-            which = {"resource": address.resource} if len(self.snapshot.addresses) > 1 else {}
-            more: dict[str, Any] = {"remediation": {"action": "cancel", **which}}
-            why = (
-                describe_progress(case, order),
-                f"the request expires at {format_deadline(order.until_ms, case.now_ms)}",
-            )
-            yield self._problem(
-                "failover-pending", lead, fact, *why, since_ms=order.issued_at_ms, **more
-            )
-
-    def _split_brain(self, case: RuleContext) -> Iterator[Problem]:
-        holder = case.holder
-        if holder is None or unreachable_reason(case, holder) or not case.is_claiming(holder):
-            return
-        apart = [
-            node.name
-            for node in readiness.list_standby_nodes(case)
-            if readiness.is_split_from_holder(case, node)
-        ]
-        if apart:
-            fact = f"split-brain, {join_names(apart)} cannot reach {holder.name}"
-            why = f"{holder.name} keeps the floating IP", "check the network between the nodes"
-            rival = case.address.replies.get(case.address.split_brain_claimant or "")
-            more: dict[str, Any] = {"since_ms": rival.at_ms if rival else 0, "grace_ms": SOON_MS}
-            yield self._problem("split-brain", "", fact, *why, severity=WARNING, **more)
-
-    def _of_the_holder(self, served: AddressHealth) -> Iterator[Problem]:
-        case, node = served.context, served.context.holder
-        if node is None:
-            return
-        said, resource = get_reported_resource(case, node), case.address.resource
-        why = unreachable_reason(case, node) or case.unavailable_reason(node)
-        if why is None and said.state == "unknown":
-            why = (
-                f"does not report the state of {resource}. Check the resources setting of its agent"
-            )
-        elif why is None and said.could_run is False and not case.request_address.request:
-            details = readiness.format_pacemaker_reason(said)
-            why = f"has the floating IP but cannot keep running {resource}{details}"
-        elif (
-            why is None and said.state != "started" and not (served.outage or case.move_blocked_by)
-        ):
-            why = f"is not running {resource}"
-        if why:
-            fact = f"active node {node.name} is degraded"
-            yield self._node(case, node, fact, why, severity=WARNING)
-
-    def _of_the_standbys(self, served: AddressHealth) -> Iterator[Problem]:
-        case, outlook = served.context, served.readiness
-        standbys, ill = readiness.list_standby_nodes(case), ""
-        for node in sorted(
-            standbys, key=lambda node: is_excluded_on_purpose(case, node, served.findings)
-        ):
-            why = outlook.node_reasons.get(node.instance_id)
-            is_meant = is_excluded_on_purpose(case, node, served.findings)
-            # A spare that died is worth a page even while another one is left.
-            matters = (
-                node.instance_id in outlook.blocking_nodes
-                or unreachable_reason(case, node)
-                or partitioned_reason(case, node)
-            )
-            if why and (not is_meant or (matters and not case.request_address.request)):
-                fact, severity = f"{node.name} cannot take over", WARNING if matters else INFO
-                cause = ill if is_meant else ""
-                found = self._node(case, node, fact, why, severity=severity, cause=cause)
-                ill = ill or (found.key if matters else "")
-                yield found
-        if outlook.reason and not outlook.blocking_nodes and not case.request_address.request:
-            fact = "a failover would not work"
-            fact = (
-                fact if outlook.verdict == "no" else "it is unknown whether a failover would work"
-            )
-            # A missing node may be why Pacemaker has no quorum to spare, but not why a tag is gone.
-            cause = "" if served.findings.is_untagged else ill
-            lead = min(each.resource for each in case.group)
-            yield self._problem(
-                "failover", lead, fact, outlook.reason, severity=WARNING, cause=cause
-            )
-
-    def _node(self, case: RuleContext, node: Node, fact: str, why: str, **more: Any) -> Problem:
-        todo = f"run eip-agent doctor on {node.name} to see how to fix it"
-        if unreachable_reason(case, node):
-            more["since_ms"] = node.report.sent_at_ms if node.report else 0
-            todo = f"check that {node.instance_id} and its agent are running"
-        if liveness.shutdown_state(node) == "terminated" and node is not case.holder:
-            more["remediation"], todo = (
-                {"action": "remove-node", "node": node.instance_id},
-                "replace the instance",
-            )
-        return self._problem("node", node.instance_id, fact, f"{node.name} {why}", todo, **more)
-
-    def _of_the_cluster(self, case: RuleContext) -> Iterator[Problem]:
-        snapshot = self.snapshot
-        if case.is_paused:
-            ends = format_deadline(snapshot.paused_until_ms, case.now_ms)
-            fact = f"automatic failover is paused until {ends}"
-            who = [f"paused {snapshot.paused_by}"] if snapshot.paused_by else []
-            yield self._problem("pause", "", fact, *who, remediation={"action": "resume"})
-        heard = [
-            (n, n.report)
-            for n in snapshot.verified_nodes.values()
-            if n.report and not unreachable_reason(case, n)
-        ]
-        if heard and all(report.pacemaker_state == "maintenance" for _, report in heard):
-            fact = "Pacemaker is in maintenance mode and will not fail over"
-            yield self._problem("maintenance", "", fact, severity=WARNING)
-        for node in (node for node, report in heard if report.public_ips is None):
-            fact = f"{node.name} cannot read its instance metadata"
-            why = "the node cannot detect that a floating IP was manually moved away from it"
-            yield self._problem("metadata", node.instance_id, fact, why)
-        if away := readiness.list_nodes_without_quorum_device(case):
-            fact = f"quorum device unavailable on {join_names(away)}. Do not stop either node"
-            todo = f"run eip-agent doctor on {away[0]}"
-            yield self._problem("quorum-device", "", fact, todo, severity=WARNING)
-        for instance, node in snapshot.nodes.items():
-            if instance not in snapshot.verified_nodes and not liveness.shutdown_state(node):
-                yield self._stranger(case, node)
-            elif node.tag_errors:
-                fact = f"{node.name} has an invalid tag"
-                yield self._problem("tags", instance, fact, sanitize(node.tag_errors))
-
-    def _stranger(self, case: RuleContext, node: Node) -> Problem:
-        instance, report = node.instance_id, node.report
-        corosync = sanitize(self.snapshot.membership.unverified.get(instance, "unknown"))
-        fact = (
-            f"{instance} is tagged for {self.snapshot.cluster_id} but never joined it in Corosync"
-        )
-        heard = (
-            f" and last reported {format_age(case.now_ms - report.sent_at_ms)}" if report else ""
-        )
-        why = f"it is in the Corosync cluster {corosync}{heard}", "it cannot get the floating IP"
-        todo = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
-        return self._problem("unverified", instance, fact, *why, todo)
-
-
-# How clusters are at one instant, the worst first.
-
-READING_MS = 6_000
-"""No further clusters are read later than this: the function's time is over soon."""
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterRecord:
-    """What the table has of a cluster, or `why` it cannot be read.
-
-    `is_missing` means that the read succeeded, but the table has no state item for the cluster.
-    """
-
-    cluster_id: str
-    state: ClusterState | None = None
-    last_check: CheckResult = CheckResult()  # noqa: RUF009 - it is frozen
-    error: str = ""
-    is_missing: bool = False
-
-
-class FleetReader(Protocol):
-    """The table, for those who only look. All but `read` may raise `StoreUnansweredError`."""
-
-    def list_cluster_ids(self) -> frozenset[str]:
-        """Every cluster that the watch has seen."""
-
-    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterable[ClusterRecord]:
-        """Each of them in its turn, whatever becomes of the others; many are read at once."""
-
-    def read_last_check(self, cluster_id: str) -> CheckResult:
-        """What the last look at the cluster found."""
-
-    def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """By public IP, what was seen from outside; nothing where nobody looks from there."""
-
-    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        """So many lines of the history at the most, the newest first."""
+        is_manual = self.readiness.verdict == "yes" and self.context.is_paused
+        return "manual" if is_manual else self.readiness.verdict
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """One cluster and its problems; without a `snapshot` where it cannot be read."""
+    """The health of one cluster at one point in time.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        problems: The cluster's problems, most important first.
+        addresses: The health of each floating IP that is still in use.
+        state: The cluster's state, or None if the state could not be read.
+    """
 
     cluster_id: str
     problems: tuple[Problem, ...]
@@ -440,108 +148,565 @@ class ClusterHealth:
 
     @property
     def severity(self) -> str | None:
-        """The severity of the cluster's worst problem, or None if it has no problems."""
-        return min((p.severity for p in self.problems), key=SEVERITIES.index, default=None)
+        """Return the severity of the cluster's worst problem, or None if it has no problems."""
+        severities = (problem.severity for problem in self.problems)
+        return min(severities, key=SEVERITIES.index, default=None)
 
     @property
     def message(self) -> str:
-        """The fact that matters most."""
+        """Return the most important problem's text, or a summary if there are no problems."""
         if self.problems:
             return self.problems[0].full_message
         if self.state and self.state.is_empty:
             return f"{self.cluster_id} has left the arbiter."
         holders = sorted(
-            {each.context.node_name(each.context.address.holder) for each in self.addresses}
+            {health.context.node_name(health.context.address.holder) for health in self.addresses}
         )
-        serve = f"the service is running on {join_names(holders)}" if holders else ""
-        well = f"is ok: {serve}, and a failover would work" if serve else "has no floating IP"
-        return f"{self.cluster_id} {well}."
+        running = f"the service is running on {join_names(holders)}" if holders else ""
+        status = f"is ok: {running}, and a failover would work" if running else "has no floating IP"
+        return f"{self.cluster_id} {status}."
 
     @property
     def sort_key(self) -> tuple[bool, int, str]:
-        """The least is the worst. What is planned or silenced comes after what is not."""
-        loud = [p.severity for p in self.problems if not (p.cause or p.silenced_until_ms)]
-        worst = min(map(SEVERITIES.index, loud), default=len(SEVERITIES))
-        return not self.problems, worst, self.cluster_id
+        """Return a key that sorts the clusters with the worst problems first.
+
+        Problems that are silenced or caused by another problem do not count toward the severity. As
+        a result, planned work such as a pause sorts after unexpected problems.
+        """
+        severity_ranks = (
+            SEVERITIES.index(problem.severity)
+            for problem in self.problems
+            if not (problem.cause or problem.silenced_until_ms)
+        )
+        return not self.problems, min(severity_ranks, default=len(SEVERITIES)), self.cluster_id
 
 
 @dataclass(frozen=True, slots=True)
 class FleetHealth:
-    """Every cluster, the worst first; for `unread` more there was no time."""
+    """The health of all clusters.
+
+    Attributes:
+        clusters: The clusters that were checked, worst first.
+        unread_count: The number of clusters that were skipped because time ran out.
+    """
 
     clusters: tuple[ClusterHealth, ...]
     unread_count: int = 0
 
     @property
     def counts(self) -> dict[str | None, int]:
-        """The number of clusters per severity, worst first. None counts the healthy clusters."""
-        found = Counter(cluster.severity for cluster in self.clusters)
-        return {severity: found[severity] for severity in (*SEVERITIES, None) if found[severity]}
+        """Return the number of clusters per severity, worst first.
+
+        The key None counts the healthy clusters. Severities without any cluster are omitted.
+        """
+        totals = Counter(cluster.severity for cluster in self.clusters)
+        return {severity: totals[severity] for severity in (*SEVERITIES, None) if totals[severity]}
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterRecord:
+    """The result of reading one cluster from the DynamoDB table.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        state: The cluster's state, or None if the state is missing or could not be read.
+        last_check: The stored result of the last periodic check of the cluster.
+        error: Why there is no state, or "".
+        is_missing: True if the read succeeded, but the table has no state item for the cluster.
+    """
+
+    cluster_id: str
+    state: ClusterState | None = None
+    last_check: CheckResult = CheckResult()  # noqa: RUF009 - CheckResult is immutable
+    error: str = ""
+    is_missing: bool = False
+
+
+class FleetReader(Protocol):
+    """Read-only access to all clusters in the DynamoDB table.
+
+    Every method except `read_clusters` raises `StoreUnansweredError` if DynamoDB does not respond.
+    """
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        """Return the IDs of all clusters that the reconciler has recorded."""
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterable[ClusterRecord]:
+        """Read the clusters in batches, and yield one record per cluster in the given order.
+
+        If a cluster cannot be read, its record contains the error, and reading continues.
+        """
+
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        """Return the stored result of the last periodic check of the cluster."""
+
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
+        """Return the external probe's results by public IP, or nothing if no probe is deployed."""
+
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        """Return at most `limit` entries of the cluster's history, newest first."""
 
 
 @dataclass(frozen=True, slots=True)
 class HealthChecker:
-    """Makes the lists; `options` are what a command needs to find this stack."""
+    """Evaluates the health of one cluster or of the whole fleet.
+
+    Attributes:
+        policy: The timeouts that the arbiter applies.
+        clock: A function that returns the current time in milliseconds since the epoch.
+        cli_options: The options to append to suggested CLI commands so that they reach this stack.
+    """
 
     policy: Policy
     clock: Callable[[], int]
     cli_options: str = ""
 
-    def check_cluster(self, snapshot: ClusterState, seen: CheckResult) -> ClusterHealth:
-        """How a cluster is now."""
-        now_ms, by_name = self.clock(), sorted(snapshot.addresses.items())
-        every = [
-            AddressHealth(
-                RuleContext(snapshot, address, self.policy, now_ms),
-                seen.ec2.get(name, Ec2Findings()),
-            )
-            for name, address in by_name
-        ]
-        addresses = [each for each in every if not _is_retired(each)]
-        found = find_problems(snapshot, addresses, seen, now_ms, self.cli_options)
-        return ClusterHealth(snapshot.cluster_id, found, addresses, snapshot)
-
-    def check_record(self, read: ClusterRecord) -> ClusterHealth:
-        """The same, whatever was read. What nobody can tell of is as bad as the worst."""
-        cluster_id, why = read.cluster_id, read.error
-        try:
-            if read.state:
-                return self.check_cluster(read.state, read.last_check)
-        except Exception as error:  # noqa: BLE001 - one broken item must not hide all the others
-            why = f"{type(error).__name__}: {error}"
-        said = f"The state of {cluster_id} cannot be read.", f"Reason: {sanitize(why)}."
-        command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
-        unread = Problem(cluster_id, "", "unreadable", CRITICAL, *said, command=command)
-        return ClusterHealth(cluster_id, (unread,))
-
     def check_fleet(self, reader: FleetReader) -> FleetHealth:
-        """Every cluster; raises `StoreUnansweredError` if not even their names can be read."""
-        began_ms, cluster_ids, found = (
+        """Return the health of all clusters that can be read within `FLEET_READ_TIMEOUT_MS`.
+
+        Raises:
+            StoreUnansweredError: The list of cluster IDs could not be read.
+        """
+        started_at_ms, cluster_ids, clusters = (
             self.clock(),
             sorted(reader.list_cluster_ids()),
             list[ClusterHealth](),
         )
-        for read in reader.read_clusters(cluster_ids):
-            if read.state and read.state.is_empty:
-                cluster_ids = [each for each in cluster_ids if each != read.cluster_id]
+        for record in reader.read_clusters(cluster_ids):
+            # A cluster that was removed leaves an empty state behind.
+            if record.state and record.state.is_empty:
+                cluster_ids = [other for other in cluster_ids if other != record.cluster_id]
                 continue
-            found.append(self.check_record(read))
-            if self.clock() - began_ms > READING_MS:
+            clusters.append(self.check_record(record))
+            if self.clock() - started_at_ms > FLEET_READ_TIMEOUT_MS:
                 break
         return FleetHealth(
-            tuple(sorted(found, key=lambda c: c.sort_key)), len(cluster_ids) - len(found)
+            tuple(sorted(clusters, key=lambda c: c.sort_key)), len(cluster_ids) - len(clusters)
         )
 
+    def check_record(self, record: ClusterRecord) -> ClusterHealth:
+        """Return the health of a cluster from its record, even if the record is unusable.
 
-def _is_retired(served: AddressHealth) -> bool:
-    """Whether an address was given up on purpose: untagged, and unknown to every Pacemaker.
+        A cluster that cannot be read or evaluated gets a critical problem, because it may be down.
+        """
+        cluster_id, reason = record.cluster_id, record.error
+        try:
+            if record.state:
+                return self.check_cluster(record.state, record.last_check)
+        except Exception as error:  # noqa: BLE001 - a corrupt cluster must not hide the others
+            reason = f"{type(error).__name__}: {error}"
+        texts = f"The state of {cluster_id} cannot be read.", f"Reason: {sanitize(reason)}."
+        command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
+        problem = Problem(cluster_id, "", "unreadable", CRITICAL, *texts, command=command)
+        return ClusterHealth(cluster_id, (problem,))
 
-    What is only broken is a problem for an hour at least.
+    def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
+        """Return the current health of a cluster, given its state and its last periodic check."""
+        now_ms, by_name = self.clock(), sorted(state.addresses.items())
+        all_addresses = [
+            AddressHealth(
+                RuleContext(state, address, self.policy, now_ms),
+                last_check.ec2.get(name, Ec2Findings()),
+            )
+            for name, address in by_name
+        ]
+        addresses = [health for health in all_addresses if not _is_retired(health)]
+        problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
+        return ClusterHealth(state.cluster_id, problems, addresses, state)
+
+
+def _is_retired(health: AddressHealth) -> bool:
+    """Return True if an operator has taken the floating IP out of use on purpose.
+
+    That is the case if the IP has lost its tag, and every node that reported within the last hour
+    is online in Pacemaker and no longer has the IP's resource. An IP that is merely broken
+    therefore remains a problem for at least an hour.
     """
-    case = served.context
-    reports = [node.report for node in case.state.verified_nodes.values() if node.report]
-    return served.findings.is_untagged and not any(
-        case.now_ms - report.sent_at_ms < HOUR_MS
-        and (report.pacemaker_state != "online" or case.address.resource in report.resources)
+    context = health.context
+    reports = [node.report for node in context.state.verified_nodes.values() if node.report]
+    return health.findings.is_untagged and not any(
+        context.now_ms - report.sent_at_ms < HOUR_MS
+        and (report.pacemaker_state != "online" or context.address.resource in report.resources)
         for report in reports
     )
+
+
+def find_problems(
+    state: ClusterState,
+    addresses: list[AddressHealth],
+    last_check: CheckResult,
+    now_ms: int,
+    cli_options: str = "",
+) -> tuple[Problem, ...]:
+    """Return a cluster's problems, worst first, with each cause followed by its effects.
+
+    Silenced problems come last. `cli_options` is appended to each problem's suggested command.
+    """
+    by_key = dict[str, Problem]()
+    for detected in _ProblemFinder(state, addresses, last_check).find_all(now_ms):
+        # A problem that already existed at the last check keeps its earliest known start time.
+        alert = last_check.alerts.get(detected.key)
+        start_times = [
+            detected.since_ms,
+            alert.problem.since_ms if alert and not alert.cleared_at_ms else 0,
+        ]
+        silenced_until_ms = last_check.silences.get(detected.key, 0)
+        problem = replace(
+            detected,
+            command=build_command(detected.cluster, detected.remediation, cli_options),
+            since_ms=min(filter(None, start_times), default=now_ms),
+            silenced_until_ms=silenced_until_ms if silenced_until_ms > now_ms else 0,
+        )
+        # Several IPs can yield the same key. Keep the worst problem, preferably one with no cause.
+        duplicates = by_key.get(problem.key, problem), problem
+        by_key[problem.key] = min(duplicates, key=lambda other: (_get_rank(other), other.cause))
+    # While any IP is being served, the outage of another IP does not explain other problems.
+    is_all_down = all(health.outage for health in addresses)
+    cause_kinds = [kind for kind in _EFFECTS_BY_CAUSE if kind != "down" or is_all_down]
+    problems = [
+        replace(problem, cause=_find_root_cause(problem, by_key, cause_kinds))
+        for problem in by_key.values()
+    ]
+    return tuple(
+        sorted(problems, key=lambda p: (_get_sort_key(p, problems), bool(p.cause), _get_rank(p)))
+    )
+
+
+def _get_rank(problem: Problem) -> tuple[int, int, str]:
+    """Return a key that sorts problems by severity (worst first), then by kind and subject."""
+    return (
+        SEVERITIES.index(problem.severity),
+        list(RUNBOOK_SECTIONS).index(problem.kind),
+        problem.subject,
+    )
+
+
+def _get_sort_key(problem: Problem, problems: list[Problem]) -> tuple[bool, tuple[int, int, str]]:
+    """Return a key that sorts a problem directly after its cause, and silenced causes last."""
+    cause = next((other for other in problems if other.key == problem.cause), problem)
+    return bool(cause.silenced_until_ms), _get_rank(cause)
+
+
+def _find_root_cause(problem: Problem, by_key: dict[str, Problem], cause_kinds: list[str]) -> str:
+    """Return the key of the problem that ultimately caused `problem`, or "" if there is none.
+
+    `by_key` contains all of the cluster's problems. The candidates are the problems whose kind is
+    in `cause_kinds` and can have this effect, followed by the cause that `problem` already names.
+    """
+    kinds = [kind for kind in cause_kinds if problem.kind in _EFFECTS_BY_CAUSE[kind]]
+    candidates = (other for kind in kinds for other in by_key.values() if other.kind == kind)
+    for cause in filter(None, (*candidates, by_key.get(problem.cause))):
+        # A node that failed long ago, or an old silenced problem, must not hide a new problem.
+        is_much_older = problem.since_ms - cause.since_ms > SAME_FAULT_WINDOW_MS
+        if not (is_much_older and (cause.kind == "node" or cause.silenced_until_ms)):
+            return _find_root_cause(cause, by_key, cause_kinds) or cause.key
+    return ""
+
+
+def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
+    """Return a message that describes the progress of an operator's pending failover request."""
+    target, resource = context.state.nodes.get(request.target), context.address.resource
+    progress = target.report.request if target and target.report else None
+    target_name = context.node_name(request.target)
+    if progress is None:
+        return f"{target_name} has not seen the request yet"
+    if progress.state == "seen":
+        return f"{target_name} is checking with Pacemaker whether it can run {resource}"
+    states = sorted(
+        (node.name, context.resource_state(node)) for node in context.state.verified_nodes.values()
+    )
+    summary = join_names(f"{state} on {name}" for name, state in states)
+    return f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"
+
+
+@dataclass(frozen=True)
+class _ProblemFinder:
+    """Detects the individual problems of a cluster.
+
+    The results may contain the same key more than once. `find_problems` merges and sorts them.
+
+    Attributes:
+        state: The cluster's state.
+        addresses: The health of each floating IP that is still in use.
+        last_check: The stored result of the last periodic check of the cluster.
+    """
+
+    state: ClusterState
+    addresses: list[AddressHealth]
+    last_check: CheckResult
+
+    def find_all(self, now_ms: int) -> Iterator[Problem]:
+        """Yield all problems of the cluster, its floating IPs and its nodes."""
+        reports = [node.report for node in self.state.verified_nodes.values() if node.report]
+        if not self.state.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
+            reason = f"no usable address is tagged eip-arbiter:cluster={self.state.cluster_id}"
+            details = reason, *map(sanitize, self.last_check.tag_errors)
+            yield self._build(
+                "tags", "", "the cluster has no floating IP", *details, severity=WARNING
+            )
+        for health in self.addresses:
+            yield from self._check_service(health)
+            yield from self._check_split_brain(health.context)
+            # During an outage, node problems are reported as effects of the outage.
+            service = min(address.resource for address in health.context.group)
+            outage_key = f"{self.state.cluster_id}/{service}/down" if health.outage else ""
+            for problem in (*self._check_holder(health), *self._check_standbys(health)):
+                yield replace(problem, cause=outage_key or problem.cause)
+        # Cluster-wide checks need a context, but any IP's context gives the same result.
+        for health in self.addresses[:1]:
+            yield from self._check_cluster_wide(health.context)
+        # `state.addresses` includes IPs that are no longer in use. They count here, because their
+        # resource names still block a new IP.
+        if self.state.addresses and self.last_check.tag_errors:
+            message = "an address tag was not applied"
+            yield self._build("tags", "", message, *map(sanitize, self.last_check.tag_errors))
+
+    def _check_service(self, health: AddressHealth) -> Iterator[Problem]:
+        """Yield problems for an outage, a service active on multiple nodes, or a pending move."""
+        context, address, request = (
+            health.context,
+            health.context.address,
+            health.context.address.request,
+        )
+        service = min(member.resource for member in context.group)
+        if outage := health.outage:
+            label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
+            message = f"DOWN: no node is serving {label}"
+            message = (
+                message
+                if outage.is_confirmed
+                else f"DOWN (unconfirmed): no node in {label} is reporting"
+            )
+            remediation = readiness.suggest_remediation(context, health.findings)
+            yield self._build(
+                *(
+                    "down",
+                    service,
+                    message,
+                    outage.reason,
+                    *readiness.explain_no_takeover(context, health.readiness),
+                ),
+                severity=CRITICAL,
+                remediation=remediation,
+                since_ms=outage.since_ms,
+                is_unconfirmed=not outage.is_confirmed,
+                grace_ms=RECOVERY_GRACE_MS
+                if remediation["action"] == "status"
+                else URGENT_GRACE_MS,
+            )
+        if len(health.running_nodes) > 1:
+            names = join_names(health.running_nodes)
+            message = f"{address.resource} is active on {names} at the same time"
+            details = (
+                f"{context.node_name(address.holder)} has the floating IP",
+                "stop the service on every other node",
+            )
+            yield self._build(
+                "multiple-active",
+                service,
+                message,
+                *details,
+                severity=WARNING,
+                grace_ms=URGENT_GRACE_MS,
+            )
+        if request:
+            target = context.node_name(request.target)
+            message = f"the service is being moved to {target} at an operator's request"
+            selector = {"resource": address.resource} if len(self.state.addresses) > 1 else {}
+            fields: dict[str, Any] = {"remediation": {"action": "cancel", **selector}}
+            details = (
+                describe_progress(context, request),
+                f"the request expires at {format_deadline(request.until_ms, context.now_ms)}",
+            )
+            yield self._build(
+                "failover-pending",
+                service,
+                message,
+                *details,
+                since_ms=request.issued_at_ms,
+                **fields,
+            )
+
+    def _check_split_brain(self, context: RuleContext) -> Iterator[Problem]:
+        """Yield a problem if the holder runs the service while other nodes act without it."""
+        holder = context.holder
+        if holder is None or unreachable_reason(context, holder) or not context.is_claiming(holder):
+            return
+        names = [
+            node.name
+            for node in readiness.list_standby_nodes(context)
+            if readiness.is_split_from_holder(context, node)
+        ]
+        if names:
+            message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
+            details = f"{holder.name} keeps the floating IP", "check the network between the nodes"
+            # If another node has requested the IP, the arbiter's refusal dates the split-brain.
+            refusal = context.address.replies.get(context.address.split_brain_claimant or "")
+            fields: dict[str, Any] = {
+                "since_ms": refusal.at_ms if refusal else 0,
+                "grace_ms": URGENT_GRACE_MS,
+            }
+            yield self._build("split-brain", "", message, *details, severity=WARNING, **fields)
+
+    def _check_holder(self, health: AddressHealth) -> Iterator[Problem]:
+        """Yield a problem if the IP's holder is unhealthy or is not running the service."""
+        context, node = health.context, health.context.holder
+        if node is None:
+            return
+        reported, resource = get_reported_resource(context, node), context.address.resource
+        reason = unreachable_reason(context, node) or context.unavailable_reason(node)
+        if reason is None and reported.state == "unknown":
+            reason = (
+                f"does not report the state of {resource}. Check the resources setting of its agent"
+            )
+        elif reason is None and reported.could_run is False and not context.request_address.request:
+            suffix = readiness.format_pacemaker_reason(reported)
+            reason = f"has the floating IP but cannot keep running {resource}{suffix}"
+        elif (
+            reason is None
+            and reported.state != "started"
+            and not (health.outage or context.move_blocked_by)
+        ):
+            reason = f"is not running {resource}"
+        if reason:
+            message = f"active node {node.name} is degraded"
+            yield self._build_for_node(context, node, message, reason, severity=WARNING)
+
+    def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
+        """Yield problems for standby nodes that cannot take over and for a blocked failover."""
+        context, prediction = health.context, health.readiness
+        standbys, first_warning_key = readiness.list_standby_nodes(context), ""
+        for node in sorted(
+            standbys, key=lambda node: is_excluded_on_purpose(context, node, health.findings)
+        ):
+            reason = prediction.node_reasons.get(node.instance_id)
+            is_intended = is_excluded_on_purpose(context, node, health.findings)
+            # A lost standby node deserves a warning even if another node can still take over.
+            is_serious = (
+                node.instance_id in prediction.blocking_nodes
+                or unreachable_reason(context, node)
+                or partitioned_reason(context, node)
+            )
+            # An intended exclusion is a problem only if it blocks a failover, and only if no
+            # pending failover request could explain it.
+            if reason and (not is_intended or (is_serious and not context.request_address.request)):
+                message, severity = f"{node.name} cannot take over", WARNING if is_serious else INFO
+                cause = first_warning_key if is_intended else ""
+                problem = self._build_for_node(
+                    context, node, message, reason, severity=severity, cause=cause
+                )
+                first_warning_key = first_warning_key or (problem.key if is_serious else "")
+                yield problem
+        if (
+            prediction.reason
+            and not prediction.blocking_nodes
+            and not context.request_address.request
+        ):
+            message = "a failover would not work"
+            message = (
+                message
+                if prediction.verdict == "no"
+                else "it is unknown whether a failover would work"
+            )
+            # A lost node can explain why Pacemaker would lose quorum, but not why a tag is missing.
+            cause = "" if health.findings.is_untagged else first_warning_key
+            service = min(address.resource for address in context.group)
+            yield self._build(
+                "failover", service, message, prediction.reason, severity=WARNING, cause=cause
+            )
+
+    def _check_cluster_wide(self, context: RuleContext) -> Iterator[Problem]:
+        """Yield the problems that do not depend on a specific floating IP."""
+        state = self.state
+        if context.is_paused:
+            deadline = format_deadline(state.paused_until_ms, context.now_ms)
+            message = f"automatic failover is paused until {deadline}"
+            details = [f"paused {state.paused_by}"] if state.paused_by else []
+            yield self._build("pause", "", message, *details, remediation={"action": "resume"})
+        reachable = [
+            (node, node.report)
+            for node in state.verified_nodes.values()
+            if node.report and not unreachable_reason(context, node)
+        ]
+        if reachable and all(report.pacemaker_state == "maintenance" for _, report in reachable):
+            message = "Pacemaker is in maintenance mode and will not fail over"
+            yield self._build("maintenance", "", message, severity=WARNING)
+        # A node reports `public_ips` as None if the instance metadata service did not respond.
+        for node in (node for node, report in reachable if report.public_ips is None):
+            message = f"{node.name} cannot read its instance metadata"
+            impact = "the node cannot detect that a floating IP was manually moved away from it"
+            yield self._build("metadata", node.instance_id, message, impact)
+        if names := readiness.list_nodes_without_quorum_device(context):
+            message = f"quorum device unavailable on {join_names(names)}. Do not stop either node"
+            advice = f"run eip-agent doctor on {names[0]}"
+            yield self._build("quorum-device", "", message, advice, severity=WARNING)
+        for instance_id, node in state.nodes.items():
+            if instance_id not in state.verified_nodes and not liveness.shutdown_state(node):
+                yield self._build_for_unverified(context, node)
+            elif node.tag_errors:
+                message = f"{node.name} has an invalid tag"
+                yield self._build("tags", instance_id, message, sanitize(node.tag_errors))
+
+    def _build_for_node(
+        self, context: RuleContext, node: Node, message: str, reason: str, **fields: Any
+    ) -> Problem:
+        """Build a problem of kind "node", with advice that suits the node's condition.
+
+        `reason` is a phrase that follows the node's name. `fields` are other `Problem` attributes.
+        """
+        advice = f"run eip-agent doctor on {node.name} to see how to fix it"
+        if unreachable_reason(context, node):
+            fields["since_ms"] = node.report.sent_at_ms if node.report else 0
+            advice = f"check that {node.instance_id} and its agent are running"
+        if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
+            fields["remediation"], advice = (
+                {"action": "remove-node", "node": node.instance_id},
+                "replace the instance",
+            )
+        explanation = f"{node.name} {reason}"
+        return self._build("node", node.instance_id, message, explanation, advice, **fields)
+
+    def _build_for_unverified(self, context: RuleContext, node: Node) -> Problem:
+        """Build the problem for an instance that has the cluster's tag but never joined it."""
+        instance_id, report = node.instance_id, node.report
+        corosync_cluster = sanitize(self.state.membership.unverified.get(instance_id, "unknown"))
+        message = (
+            f"{instance_id} is tagged for {self.state.cluster_id} but never joined it in Corosync"
+        )
+        suffix = (
+            f" and last reported {format_age(context.now_ms - report.sent_at_ms)}" if report else ""
+        )
+        details = (
+            f"it is in the Corosync cluster {corosync_cluster}{suffix}",
+            "it cannot get the floating IP",
+        )
+        advice = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
+        return self._build("unverified", instance_id, message, *details, advice)
+
+    def _build(
+        self,
+        kind: str,
+        subject: str,
+        message: str,
+        *details: str,
+        severity: str = INFO,
+        **fields: Any,
+    ) -> Problem:
+        """Build a problem from sentence fragments.
+
+        Args:
+            kind: The kind of problem, which is a key of `RUNBOOK_SECTIONS`.
+            subject: The affected resource name or instance ID, or "" for the whole cluster.
+            message: The summary, without a period. Unless it is critical, it gets a prefix that
+                names the cluster.
+            *details: Explanations and advice. Each is capitalized and ended with a period.
+            severity: One of `SEVERITIES`.
+            **fields: Other `Problem` attributes.
+        """
+        cluster, node_names = self.state.cluster_id, [n.name for n in self.state.nodes.values()]
+        prefix = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
+        # Node names, resource names and instance IDs keep their case at the start of a sentence.
+        names = (*node_names, *self.state.addresses, *self.state.nodes)
+        texts = (text if text.startswith(names) else text[0].upper() + text[1:] for text in details)
+        paragraph = " ".join(f"{text}." for text in texts)
+        return Problem(cluster, subject, kind, severity, f"{prefix}{message}.", paragraph, **fields)

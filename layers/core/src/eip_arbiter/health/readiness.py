@@ -1,4 +1,22 @@
-"""Whether a failover of an address would work now, and what each standby has against it."""
+"""Failover readiness and outage detection for one floating IP.
+
+`check_readiness` predicts whether a failover would work now, and `find_outage` determines whether
+the service is down. `health.problems` turns both results into problems. The functions take a
+`RuleContext`, which holds the cluster state, the IP and the current time, and some also take the
+`Ec2Findings` from the last periodic check of EC2.
+
+Terms:
+
+- The *holder* is the node that the arbiter has assigned the IP to. During a move, it is the move's
+  target. Every other node is a *standby node*.
+- The *resource* is the Pacemaker resource that represents the IP.
+- A node *claims* the IP by reporting that Pacemaker is starting or running the resource there.
+- A node *suspects* a peer after it loses contact with that peer in Corosync.
+- A *failover request* is an operator's request to move the service to a specific node.
+
+Functions whose names end in `_reason` return a phrase that follows a node's name in a message, such
+as "is in standby mode".
+"""
 
 from __future__ import annotations
 
@@ -14,228 +32,8 @@ from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import format_duration, join_names, quote_untrusted, sanitize
 
-
-@dataclass(frozen=True, slots=True)
-class Readiness:
-    """What would become of an address if its holder failed now.
-
-    Attributes:
-        verdict: `yes`, `no` or `unknown`.
-        reasons: by instance id, why a standby cannot take over; it follows the node's name.
-        next_nodes: by the name of who says so, where Pacemaker would run it; "" is nowhere.
-        blamed: the standbys whose reasons decide the verdict.
-        why: what else decides it.
-    """
-
-    verdict: str = "yes"
-    node_reasons: Mapping[str, str] = field(default_factory=dict)
-    next_nodes: Mapping[str, str] = field(default_factory=dict)
-    blocking_nodes: Collection[str] = ()
-    reason: str = ""
-
-
-def check_readiness(case: RuleContext, word: Ec2Findings) -> Readiness:
-    """The outlook by the state and by EC2's last word; a pause is not looked at."""
-    others = list_standby_nodes(case)
-    reasons = {n.instance_id: why for n in others if (why := not_ready_reason(case, n, word))}
-    able = {node.name: node for node in others if node.instance_id not in reasons}
-    said = _next_nodes(case, able)
-    found = Readiness("no", reasons, said)
-    if obstacle := _obstacle(case, word):
-        return replace(found, reason=obstacle)
-    if not able:
-        return replace(found, blocking_nodes=tuple(reasons))
-    if astray := sorted((who, name) for who, name in said.items() if name not in able):
-        blamed = [node.instance_id for node in others if node.name in dict(astray).values()]
-        return replace(found, blocking_nodes=blamed, reason=_astray(case, *astray[0]))
-    unsure = [able[name] for name in said.values() if not _is_sure(case, able[name])]
-    why = _unsaid(case, (unsure or [*able.values()])[0]) if unsure or not said else ""
-    if word.describe_error:
-        error = sanitize(word.describe_error)
-        why = f"the location of the floating IP could not be read from EC2: {error}"
-    return replace(found, verdict="unknown" if why else "yes", reason=why)
-
-
-def list_standby_nodes(case: RuleContext) -> list[Node]:
-    """All nodes but the holder, by name."""
-    nodes = (node for node in case.state.verified_nodes.values() if node is not case.holder)
-    return sorted(nodes, key=lambda node: (node.name, node.instance_id))
-
-
-def get_reported_resource(case: RuleContext, node: Node) -> ResourceState:
-    """What a node last said of the resource, and what its Pacemaker would do with it."""
-    resources = node.report.resources if node.report else {}
-    return resources.get(case.address.resource, ResourceState("unknown", 0))
-
-
-def unreachable_reason(case: RuleContext, node: Node) -> str | None:
-    """Why nothing is known of a node now. A peer that lost it tells sooner than its silence."""
-    if not case.is_fresh(node) or liveness.shutdown_state(node):
-        return case.unavailable_reason(node)
-    other = liveness.find_suspecting_peer(case.state, node, case.now_ms)
-    return f"has not reported since {other.name} lost contact with it" if other else None
-
-
-def not_ready_reason(case: RuleContext, node: Node, word: Ec2Findings | None = None) -> str | None:
-    """Why the address should not go to this node, or None.
-
-    One that would lose an Elastic IP of its own gets it in want of another: people must know.
-    """
-    why = (
-        unreachable_reason(case, node)
-        or case.unavailable_reason(node)
-        or case.unsuitable_reason(node)
-    )
-    code = word.dry_run_errors.get(node.instance_id) if word else None
-    refused = (
-        f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}" if code else None
-    )
-    why = why or partitioned_reason(case, node) or cannot_run_reason(case, node)
-    return why or case.cannot_take_over_reason(node) or refused
-
-
-def partitioned_reason(case: RuleContext, node: Node) -> str | None:
-    """That a node without a quorum does not reach a holder that has one."""
-    holder, members = case.holder, node.report.members if node.report else ()
-    if holder is None or holder.name in members or unreachable_reason(case, holder):
-        return None
-    is_alone = case.is_in_minority(node) and not case.is_in_minority(holder)
-    return f"cannot reach {holder.name} and has no quorum" if is_alone else None
-
-
-def cannot_run_reason(case: RuleContext, node: Node) -> str | None:
-    """That the node's Pacemaker would not run the resource there; a claim tells that it does."""
-    said = get_reported_resource(case, node)
-    if said.could_run is not False or case.is_claiming(node):
-        return None
-    return f"cannot run {case.address.resource}{format_pacemaker_reason(said)}"
-
-
-def format_pacemaker_reason(said: ResourceState) -> str:
-    """The reason that a node gives, after a sentence about that node."""
-    return f": Pacemaker reports {quote_untrusted(said.reason)}" if said.reason else ""
-
-
-def _obstacle(case: RuleContext, word: Ec2Findings) -> str | None:
-    """What holds back a failover to whichever node."""
-    address, nodes = (
-        case.address,
-        [n for n in case.state.verified_nodes.values() if case.is_fresh(n)],
-    )
-    if word.is_untagged:
-        return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
-    if unfinished := _describe_unfinished_move(case):
-        return unfinished
-    if not list_standby_nodes(case):
-        return "the cluster has no other node"
-    if case.holder is None:
-        unasked = f"have not requested {address.ip} yet, so the arbiter has not moved it"
-        return f"the nodes {liveness.in_use_reason(case.state, address, case.now_ms) or unasked}"
-    for node in nodes:
-        # Nodes tell whom they see by these names, so what they say of one is said of both.
-        if len(twins := sorted(n.instance_id for n in nodes if n.name == node.name)) > 1:
-            return f"{join_names(twins)} both report as {node.name}"
-    return None
-
-
-def _describe_unfinished_move(case: RuleContext) -> str | None:
-    """Return why a move is waiting or overdue, or None if there is no such move."""
-    address, target = case.address, case.node_name(case.address.holder)
-    if node := case.move_blocked_by:
-        return (
-            f"the move to {target} is waiting, because {target} is not running {address.resource} "
-            f"and {node.name} may be running it"
-        )
-    is_overdue = (
-        case.is_moving and case.now_ms - address.changed_at_ms >= case.policy.move_timeout_ms
-    )
-    return f"EC2 has not confirmed the move to {target}" if is_overdue else None
-
-
-def _next_nodes(case: RuleContext, able: Mapping[str, Node]) -> dict[str, str]:
-    said = {}
-    # A start that the arbiter refuses fails, and Pacemaker tries the next node.
-    refused = {node.name for node in list_standby_nodes(case) if case.ineligible_reason(node)}
-    for node in (
-        n
-        for n in list_standby_nodes(case)
-        if not (unreachable_reason(case, n) or partitioned_reason(case, n))
-    ):
-        name = node.name if case.is_claiming(node) else get_reported_resource(case, node).next_node
-        # Back on the holder is no answer to what would be if the holder failed.
-        if name not in (None, case.node_name(case.address.holder)):
-            said[node.name] = min(able) if able and name in refused else name or ""
-    return said
-
-
-def _is_sure(case: RuleContext, node: Node) -> bool:
-    return case.is_claiming(node) or get_reported_resource(case, node).could_run is not None
-
-
-def _unsaid(case: RuleContext, node: Node) -> str:
-    said, resource = get_reported_resource(case, node), case.address.resource
-    why = f": its agent reports {quote_untrusted(said.reason)}" if said.reason else ""
-    return f"{node.name} has not yet reported where Pacemaker would start {resource}{why}"
-
-
-def _astray(case: RuleContext, who: str, name: str) -> str:
-    starts = f"Pacemaker on {who} would start {case.address.resource}"
-    if name:
-        return f"{starts} on {name}, which cannot get the floating IP"
-    why = next(
-        get_reported_resource(case, node).reason
-        for node in list_standby_nodes(case)
-        if node.name == who
-    )
-    return f"Pacemaker on {who} would not start {case.address.resource} on any node" + (
-        f": it reports {quote_untrusted(why)}" if why else ""
-    )
-
-
-def is_split_from_holder(case: RuleContext, node: Node) -> bool:
-    """Whether a node lives, and believes that it may serve without the holder."""
-    report, holder = node.report, case.node_name(case.address.holder)
-    if report is None or unreachable_reason(case, node):
-        return False
-    is_cut = holder not in report.members and report.pacemaker_state == "online"
-    return node.instance_id == case.address.split_brain_claimant or (
-        is_cut and not partitioned_reason(case, node)
-    )
-
-
-def is_excluded_on_purpose(case: RuleContext, node: Node, word: Ec2Findings) -> bool:
-    """Whether a healthy node is only kept from the service, as a tag or a constraint may intend."""
-    is_out = (
-        unreachable_reason(case, node)
-        or partitioned_reason(case, node)
-        or case.unavailable_reason(node)
-    )
-    if is_out or node.instance_id in word.dry_run_errors:
-        return False
-    said = get_reported_resource(case, node)
-    # An unknown reason may be a failure, so it must not hide the node's problem.
-    is_unexplained = said.could_run is False and said.reason_code in (None, ReasonCode.UNKNOWN)
-    has_failed = said.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
-    return not (said.state == "failed" or has_failed or is_unexplained)
-
-
-def list_nodes_without_quorum_device(case: RuleContext) -> list[str]:
-    """The nodes of a whole cluster that could not ask for its third vote, if it counts on one."""
-    nodes = case.state.verified_nodes.values()
-    heard = (node.report for node in nodes if node.report and not unreachable_reason(case, node))
-    if not any(r.ballot and len(r.members) > 1 and not r.suspects for r in heard):
-        return []
-    return sorted(
-        node.name for node in nodes if unreachable_reason(case, node) or not node.ballot.ring
-    )
-
-
-# Whether nobody is served by an address, why, and what would end that.
-#
-# What is missing is no evidence: a holder whose agent is silent or blind may well serve.
-
 DESCRIBE_LAG_MS = 60_000
-"""For so long after a move, EC2 and the metadata service may tell of what was before it."""
+"""How long after a move EC2 and the instance metadata may still show the IP's old location."""
 OVERRIDDEN_BY_FORCE = frozenset(
     {
         ReasonCode.BANNED_BY_COMMAND,
@@ -245,175 +43,527 @@ OVERRIDDEN_BY_FORCE = frozenset(
         ReasonCode.START_RETRYING,
     }
 )
-"""The reasons for which an alert recommends a forced failover."""
+"""Pacemaker's reasons for not running a resource that a forced failover can override."""
+
+
+@dataclass(frozen=True, slots=True)
+class Readiness:
+    """A prediction of whether a floating IP would fail over if its holder failed now.
+
+    Attributes:
+        verdict: "yes", "no" or "unknown".
+        node_reasons: Why a standby node cannot take over, by instance ID. Each reason is a phrase
+            that follows the node's name. Nodes that are ready have no entry.
+        next_nodes: The name of the node on which Pacemaker would start the resource, by the name of
+            the standby node that predicts this. "" means that the resource would not start.
+        blocking_nodes: The instance IDs of the standby nodes that cause a verdict of "no".
+        reason: An explanation of the verdict beyond `node_reasons`, or "".
+    """
+
+    verdict: str = "yes"
+    node_reasons: Mapping[str, str] = field(default_factory=dict)
+    next_nodes: Mapping[str, str] = field(default_factory=dict)
+    blocking_nodes: Collection[str] = ()
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """Why, and since when. Unless it is `certain`, the nodes may only be cut off from AWS."""
+    """A period during which no node is serving a floating IP.
+
+    Attributes:
+        reason: Why the service is down.
+        since_ms: When the outage began, in milliseconds since the epoch, or 0 if that is unknown.
+        is_confirmed: False if the nodes may only have lost contact with AWS.
+    """
 
     reason: str
     since_ms: int
     is_confirmed: bool = True
 
 
-def find_outage(case: RuleContext, word: Ec2Findings) -> Outage | None:
-    """None while the address is served, or may be."""
-    address, nodes = case.address, case.state.verified_nodes.values()
-    node = case.location or next((n for n in nodes if n.interface_id == address.interface_id), None)
+# The condition of individual nodes.
+
+
+def list_standby_nodes(context: RuleContext) -> list[Node]:
+    """Return all cluster members except the IP's holder, sorted by name."""
+    nodes = (node for node in context.state.verified_nodes.values() if node is not context.holder)
+    return sorted(nodes, key=lambda node: (node.name, node.instance_id))
+
+
+def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
+    """Return the status of the IP's resource from the node's last report.
+
+    The state is "unknown" if the node has not reported on the resource.
+    """
+    resources = node.report.resources if node.report else {}
+    return resources.get(context.address.resource, ResourceState("unknown", 0))
+
+
+def not_ready_reason(
+    context: RuleContext, node: Node, findings: Ec2Findings | None = None
+) -> str | None:
+    """Return why the node is not ready to take over the IP, or None if it is ready.
+
+    A node that would lose its own Elastic IP counts as not ready. The arbiter still fails over to
+    such a node as a last resort, so operators need to be warned. Failed EC2 dry runs are considered
+    only if `findings` is given.
+    """
+    reason = (
+        unreachable_reason(context, node)
+        or context.unavailable_reason(node)
+        or context.unsuitable_reason(node)
+    )
+    code = findings.dry_run_errors.get(node.instance_id) if findings else None
+    refused = (
+        f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}" if code else None
+    )
+    reason = reason or partitioned_reason(context, node) or cannot_run_reason(context, node)
+    return reason or context.cannot_take_over_reason(node) or refused
+
+
+def unreachable_reason(context: RuleContext, node: Node) -> str | None:
+    """Return why the node is considered unreachable, or None if it is reachable.
+
+    A node is unreachable if its report is overdue, if EC2 shows it as shutting down or off, or if a
+    peer has lost contact with it since its last report. A peer usually notices a failure before the
+    node's next report is overdue.
+    """
+    if not context.is_fresh(node) or liveness.shutdown_state(node):
+        return context.unavailable_reason(node)
+    peer = liveness.find_suspecting_peer(context.state, node, context.now_ms)
+    return f"has not reported since {peer.name} lost contact with it" if peer else None
+
+
+def partitioned_reason(context: RuleContext, node: Node) -> str | None:
+    """Return a reason if the node lacks quorum and cannot reach a holder that has quorum."""
+    holder, members = context.holder, node.report.members if node.report else ()
+    if holder is None or holder.name in members or unreachable_reason(context, holder):
+        return None
+    is_isolated = context.is_in_minority(node) and not context.is_in_minority(holder)
+    return f"cannot reach {holder.name} and has no quorum" if is_isolated else None
+
+
+def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
+    """Return a reason if Pacemaker would not run the IP's resource on the node, or else None."""
+    reported = get_reported_resource(context, node)
+    # A node that is already starting or running the resource can evidently run it.
+    if reported.could_run is not False or context.is_claiming(node):
+        return None
+    return f"cannot run {context.address.resource}{format_pacemaker_reason(reported)}"
+
+
+def format_pacemaker_reason(reported: ResourceState) -> str:
+    """Return Pacemaker's explanation as a suffix for a message, or "" if there is none."""
+    return f": Pacemaker reports {quote_untrusted(reported.reason)}" if reported.reason else ""
+
+
+def is_split_from_holder(context: RuleContext, node: Node) -> bool:
+    """Return True if the node is in a split-brain with the IP's holder.
+
+    Such a node is still reporting, and acts as if it may run the service without the holder.
+    """
+    report, holder_name = node.report, context.node_name(context.address.holder)
+    if report is None or unreachable_reason(context, node):
+        return False
+    has_lost_holder = holder_name not in report.members and report.pacemaker_state == "online"
+    # A node that has lost quorum does not start the service, so it causes no split-brain.
+    return node.instance_id == context.address.split_brain_claimant or (
+        has_lost_holder and not partitioned_reason(context, node)
+    )
+
+
+def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
+    """Return True if the node has no fault that would keep it from running the service.
+
+    If such a node cannot take over, the cause is configuration that is probably intentional, such
+    as a tag or a Pacemaker constraint.
+    """
+    fault = (
+        unreachable_reason(context, node)
+        or partitioned_reason(context, node)
+        or context.unavailable_reason(node)
+    )
+    if fault or node.instance_id in findings.dry_run_errors:
+        return False
+    reported = get_reported_resource(context, node)
+    # An unknown reason may be a failure, so it must not hide the node's problem.
+    is_unexplained = reported.could_run is False and reported.reason_code in (
+        None,
+        ReasonCode.UNKNOWN,
+    )
+    has_failed = reported.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
+    return not (reported.state == "failed" or has_failed or is_unexplained)
+
+
+def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
+    """Return the sorted names of the nodes that could not request the quorum device's vote.
+
+    The list is empty unless the cluster uses the quorum device and its membership is intact. A
+    report has a `ballot` only if the node uses the quorum device.
+    """
+    nodes = context.state.verified_nodes.values()
+    reports = (
+        node.report for node in nodes if node.report and not unreachable_reason(context, node)
+    )
+    if not any(last.ballot and len(last.members) > 1 and not last.suspects for last in reports):
+        return []
+    return sorted(
+        node.name for node in nodes if unreachable_reason(context, node) or not node.ballot.ring
+    )
+
+
+# Failover readiness.
+
+
+def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
+    """Predict whether the IP would fail over if its holder failed now.
+
+    The prediction ignores whether an operator has paused automatic failover.
+    """
+    standbys = list_standby_nodes(context)
+    node_reasons = {
+        node.instance_id: reason
+        for node in standbys
+        if (reason := not_ready_reason(context, node, findings))
+    }
+    ready = {node.name: node for node in standbys if node.instance_id not in node_reasons}
+    next_nodes = _predict_next_nodes(context, ready)
+    result = Readiness("no", node_reasons, next_nodes)
+    if blocker := _describe_failover_blocker(context, findings):
+        return replace(result, reason=blocker)
+    if not ready:
+        return replace(result, blocking_nodes=tuple(node_reasons))
+    # A ready node does not help if Pacemaker would choose a different node, or no node at all.
+    if unusable := sorted(
+        (reporter, name) for reporter, name in next_nodes.items() if name not in ready
+    ):
+        blocking = [node.instance_id for node in standbys if node.name in dict(unusable).values()]
+        return replace(
+            result, blocking_nodes=blocking, reason=_describe_bad_placement(context, *unusable[0])
+        )
+    unconfirmed = [
+        ready[name] for name in next_nodes.values() if not _has_prediction(context, ready[name])
+    ]
+    reason = (
+        _describe_missing_prediction(context, (unconfirmed or [*ready.values()])[0])
+        if unconfirmed or not next_nodes
+        else ""
+    )
+    if findings.describe_error:
+        error = sanitize(findings.describe_error)
+        reason = f"the location of the floating IP could not be read from EC2: {error}"
+    return replace(result, verdict="unknown" if reason else "yes", reason=reason)
+
+
+def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
+    """Return what would prevent a failover regardless of the target node, or None."""
+    address, nodes = (
+        context.address,
+        [node for node in context.state.verified_nodes.values() if context.is_fresh(node)],
+    )
+    if findings.is_untagged:
+        return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
+    if unfinished := _describe_unfinished_move(context):
+        return unfinished
+    if not list_standby_nodes(context):
+        return "the cluster has no other node"
+    if context.holder is None:
+        unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
+        return f"the nodes {liveness.in_use_reason(context.state, address, context.now_ms) or unrequested}"
+    for node in nodes:
+        # Reports identify peers by name, so the arbiter cannot distinguish nodes with equal names.
+        if len(instance_ids := sorted(n.instance_id for n in nodes if n.name == node.name)) > 1:
+            return f"{join_names(instance_ids)} both report as {node.name}"
+    return None
+
+
+def _describe_unfinished_move(context: RuleContext) -> str | None:
+    """Return why a move of the IP is waiting or overdue, or None if there is no such move."""
+    address, target = context.address, context.node_name(context.address.holder)
+    if node := context.move_blocked_by:
+        return (
+            f"the move to {target} is waiting, because {target} is not running {address.resource} "
+            f"and {node.name} may be running it"
+        )
+    is_overdue = (
+        context.is_moving
+        and context.now_ms - address.changed_at_ms >= context.policy.move_timeout_ms
+    )
+    return f"EC2 has not confirmed the move to {target}" if is_overdue else None
+
+
+def _predict_next_nodes(context: RuleContext, ready: Mapping[str, Node]) -> dict[str, str]:
+    """Return where each standby node expects Pacemaker to start the resource if the holder fails.
+
+    The result maps the name of the reporting node to the name of the predicted node, or to "" if
+    the resource would not start. `ready` contains the nodes that can take over, by name.
+    """
+    next_nodes = {}
+    ineligible = {
+        node.name for node in list_standby_nodes(context) if context.ineligible_reason(node)
+    }
+    for node in (
+        n
+        for n in list_standby_nodes(context)
+        if not (unreachable_reason(context, n) or partitioned_reason(context, n))
+    ):
+        name = (
+            node.name
+            if context.is_claiming(node)
+            else get_reported_resource(context, node).next_node
+        )
+        # A prediction that names the holder does not show what happens if the holder fails.
+        if name not in (None, context.node_name(context.address.holder)):
+            # The arbiter refuses a start on an ineligible node, so Pacemaker tries another node.
+            next_nodes[node.name] = min(ready) if ready and name in ineligible else name or ""
+    return next_nodes
+
+
+def _has_prediction(context: RuleContext, node: Node) -> bool:
+    """Return True if the node has reported whether Pacemaker could run the resource on it."""
+    return context.is_claiming(node) or get_reported_resource(context, node).could_run is not None
+
+
+def _describe_missing_prediction(context: RuleContext, node: Node) -> str:
+    """Return a message that the node has not reported where Pacemaker would start the resource."""
+    reported, resource = get_reported_resource(context, node), context.address.resource
+    suffix = f": its agent reports {quote_untrusted(reported.reason)}" if reported.reason else ""
+    return f"{node.name} has not yet reported where Pacemaker would start {resource}{suffix}"
+
+
+def _describe_bad_placement(context: RuleContext, reporter: str, target: str) -> str:
+    """Return a message that Pacemaker would start the resource on an unusable node, or not at all.
+
+    `reporter` is the name of the node that made the prediction. `target` is the name of the
+    predicted node, or "" if the resource would not start.
+    """
+    prefix = f"Pacemaker on {reporter} would start {context.address.resource}"
+    if target:
+        return f"{prefix} on {target}, which cannot get the floating IP"
+    reason = next(
+        get_reported_resource(context, node).reason
+        for node in list_standby_nodes(context)
+        if node.name == reporter
+    )
+    return f"Pacemaker on {reporter} would not start {context.address.resource} on any node" + (
+        f": it reports {quote_untrusted(reason)}" if reason else ""
+    )
+
+
+# Outages and their remediation.
+
+
+def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+    """Return the IP's current outage, or None if a node is or may be serving the IP.
+
+    Missing information alone does not confirm an outage, because a holder may still be serving
+    while its agent is not reporting or cannot query Pacemaker.
+    """
+    address, nodes = context.address, context.state.verified_nodes.values()
+    node = context.location or next(
+        (n for n in nodes if n.interface_id == address.interface_id), None
+    )
     if node is None:
-        nowhere = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
-        return None if address.interface_id else nowhere
-    # So it is during a migration, while another resource agent serves.
-    if case.holder is None and case.is_paused:
+        unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
+        # An IP on a network interface outside the cluster may be served there.
+        return None if address.interface_id else unassigned
+    # During a migration to the arbiter, the cluster is paused and another resource agent manages
+    # the IP, so the IP has no holder.
+    if context.holder is None and context.is_paused:
         return None
-    if any(_serves_unasked(case, other) for other in list_standby_nodes(case)):
+    if any(_is_serving_after_manual_move(context, other) for other in list_standby_nodes(context)):
         return None
-    return _of_the_node(case, node) or _of_the_address(case, word) or _of_the_service(case, node)
+    outage = _find_node_outage(context, node) or _find_address_outage(context, findings)
+    return outage or _find_service_outage(context, node)
 
 
-def _serves_unasked(case: RuleContext, node: Node) -> bool:
-    """Whether people have brought both service and address to this node."""
-    report, address = node.report, case.address
+def _is_serving_after_manual_move(context: RuleContext, node: Node) -> bool:
+    """Return True if both the service and the IP were moved to this standby node manually."""
+    report, address = node.report, context.address
+    # Shortly after a move, the previous holder's instance metadata may still show the IP.
     if report is None or report.sent_at_ms - address.changed_at_ms < DESCRIBE_LAG_MS:
         return False
-    has_it = address.ip in (report.public_ips or ())
-    return has_it and case.resource_state(node) == "started" and not unreachable_reason(case, node)
-
-
-def _of_the_node(case: RuleContext, node: Node) -> Outage | None:
-    why, since_ms = unreachable_reason(case, node), node.report.sent_at_ms if node.report else 0
-    if why is None or liveness.shutdown_state(node):
-        return Outage(f"{node.name} {why}", since_ms) if why else None
-    heard = (
-        n.report
-        for n in case.state.verified_nodes.values()
-        if n.report and not unreachable_reason(case, n)
+    has_ip = address.ip in (report.public_ips or ())
+    return (
+        has_ip
+        and context.resource_state(node) == "started"
+        and not unreachable_reason(context, node)
     )
-    peers = [report for report in heard if report.pacemaker_state not in ("offline", "unknown")]
-    # In a split-brain it answers within this time.
-    lost_ms = case.policy.challenge_timeout_ms if case.is_fresh(node) else 0
+
+
+def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
+    """Return an outage if `node`, which has the IP, appears to be down, or else None.
+
+    The outage is unconfirmed if the node is unreachable but no peer can report on it.
+    """
+    reason, since_ms = (
+        unreachable_reason(context, node),
+        node.report.sent_at_ms if node.report else 0,
+    )
+    if reason is None or liveness.shutdown_state(node):
+        return Outage(f"{node.name} {reason}", since_ms) if reason else None
+    reports = (
+        n.report
+        for n in context.state.verified_nodes.values()
+        if n.report and not unreachable_reason(context, n)
+    )
+    peers = [report for report in reports if report.pacemaker_state not in ("offline", "unknown")]
+    # If a peer still sees the node in Corosync, only the node's reports are missing.
     if any(node.name in peer.members and node.name not in peer.suspects for peer in peers):
         return None
-    if any(peer.suspects.get(node.name, lost_ms) < lost_ms for peer in peers):
+    # A peer may have lost contact because of a split-brain. In that case, the node reports again
+    # within the challenge timeout, so wait that long unless the node's report is already overdue.
+    wait_ms = context.policy.challenge_timeout_ms if context.is_fresh(node) else 0
+    if any(peer.suspects.get(node.name, wait_ms) < wait_ms for peer in peers):
         return None
-    return Outage(f"{node.name} {why}", since_ms, is_confirmed=bool(peers))
+    return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peers))
 
 
-def _of_the_address(case: RuleContext, word: Ec2Findings) -> Outage | None:
-    address, report = case.address, case.holder.report if case.holder else None
-    it, name, since_ms = address.ip, case.node_name(address.holder), address.changed_at_ms
-    shown = report.public_ips if report and address.private_ip_index is not None else None
-    if case.move_blocked_by:
-        # An EC2 call without a response, or one for some of the routes, may have taken effect.
-        has_arrived = case.location is case.holder or (
-            word.wrong_location and word.at_ms >= since_ms
+def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+    """Return an outage if the IP is not on the node that should serve it, or else None."""
+    address, report = context.address, context.holder.report if context.holder else None
+    ip, holder_name, since_ms = address.ip, context.node_name(address.holder), address.changed_at_ms
+    # Instance metadata shows Elastic IPs, but not IPs that are routed to the node. Routed IPs have
+    # no private IP index.
+    metadata_ips = report.public_ips if report and address.private_ip_index is not None else None
+    if context.move_blocked_by:
+        # The move is waiting because its target is not running the service. Traffic may go to the
+        # target anyway if an earlier EC2 call timed out but succeeded, or changed only some routes.
+        has_moved = context.location is context.holder or (
+            findings.wrong_location and findings.at_ms >= since_ms
         )
-        why = f"traffic for {it} goes to {name}, which is not running {address.resource}"
-        return Outage(why, 0) if has_arrived else None
-    if case.is_moving and it not in (shown or ()):
-        code = word.dry_run_errors.get(address.holder or "")
-        does = "refused to move" if address.is_denied else "has not moved"
-        why = (
+        reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
+        return Outage(reason, 0) if has_moved else None
+    if context.is_moving and ip not in (metadata_ips or ()):
+        code = findings.dry_run_errors.get(address.holder or "")
+        failure = "refused to move" if address.is_denied else "has not moved"
+        suffix = (
             f": {sanitize(code)}"
             if code
             else " because of API rate limiting"
             if address.throttled
             else ""
         )
-        return Outage(f"EC2 {does} {it} to {name}{why}", since_ms)
-    if word.wrong_location and word.at_ms >= since_ms:
-        found = (
-            f"EC2 showed it {word.wrong_location} {format_duration(case.now_ms - word.at_ms)} ago"
-        )
-        return Outage(f"{it} was moved away from {name} outside the arbiter: {found}", 0)
-    is_old = report is not None and report.sent_at_ms - since_ms >= DESCRIBE_LAG_MS
-    if is_old and shown is not None and it not in shown and not address.false_drift_count:
-        return Outage(f"{it} was moved away from {name} outside the arbiter", 0)
+        return Outage(f"EC2 {failure} {ip} to {holder_name}{suffix}", since_ms)
+    if findings.wrong_location and findings.at_ms >= since_ms:
+        evidence = f"EC2 showed it {findings.wrong_location} {format_duration(context.now_ms - findings.at_ms)} ago"
+        return Outage(f"{ip} was moved away from {holder_name} outside the arbiter: {evidence}", 0)
+    is_settled = report is not None and report.sent_at_ms - since_ms >= DESCRIBE_LAG_MS
+    if (
+        is_settled
+        and metadata_ips is not None
+        and ip not in metadata_ips
+        and not address.false_drift_count
+    ):
+        return Outage(f"{ip} was moved away from {holder_name} outside the arbiter", 0)
     return None
 
 
-def _of_the_service(case: RuleContext, node: Node) -> Outage | None:
-    said, resource, report = get_reported_resource(case, node), case.address.resource, node.report
+def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
+    """Return an outage if `node`, which has the IP, reports that the service is not running."""
+    reported, resource, report = (
+        get_reported_resource(context, node),
+        context.address.resource,
+        node.report,
+    )
     if (
         report is None
-        or unreachable_reason(case, node)
-        or said.reason_code is ReasonCode.RESOURCE_MISSING
+        or unreachable_reason(context, node)
+        or reported.reason_code is ReasonCode.RESOURCE_MISSING
     ):
         return None
-    since_ms = max(report.sent_at_ms - said.for_ms, case.address.changed_at_ms)
-    if said.state == "starting":
+    since_ms = max(report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
+    if reported.state == "starting":
         return Outage(f"{node.name} is starting {resource}", since_ms)
-    if said.state in ("stopped", "failed"):
+    if reported.state in ("stopped", "failed"):
         return Outage(
-            f"{node.name} {not_ready_reason(case, node) or f'is not running {resource}'}", since_ms
+            f"{node.name} {not_ready_reason(context, node) or f'is not running {resource}'}",
+            since_ms,
         )
-    is_online = said.state == "started" and report.pacemaker_state == "online"
-    # An unknown reason may be a planned move too, so it is no evidence of an outage.
-    planned = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
-    may_be_leaving = case.request_address.request or said.reason_code in planned
-    if is_online and said.could_run is False and not may_be_leaving:
+    is_running = reported.state == "started" and report.pacemaker_state == "online"
+    # If the IP's resource is running although Pacemaker reports that the node cannot run the
+    # service, another part of the service is down, unless the service is being moved on purpose.
+    # An unknown reason may also be a planned move, so it is not evidence of an outage.
+    planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
+    may_be_planned = context.request_address.request or reported.reason_code in planned_codes
+    if is_running and reported.could_run is False and not may_be_planned:
         return Outage(
-            f"{node.name} is running only part of the service{format_pacemaker_reason(said)}", 0
+            f"{node.name} is running only part of the service{format_pacemaker_reason(reported)}", 0
         )
     return None
 
 
-def explain_no_takeover(case: RuleContext, outlook: Readiness) -> list[str]:
-    """Why no other node serves instead."""
-    found = []
-    for node in list_standby_nodes(case):
-        why = outlook.node_reasons.get(node.instance_id)
-        if _asks(case, node) and case.is_paused:
-            why = "cannot get the floating IP because the cluster is paused"
-        elif case.is_claiming(node) and not why:
-            why = f"is starting {case.address.resource}"
-        found += [f"{node.name} {why}"] if why else []
-    is_news = outlook.verdict == "no" and outlook.reason and not case.is_moving
-    return [*found, outlook.reason] if is_news else found
+def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
+    """Return messages that explain why no standby node has taken over during an outage."""
+    messages = []
+    for node in list_standby_nodes(context):
+        reason = readiness.node_reasons.get(node.instance_id)
+        if _is_requesting_ip(context, node) and context.is_paused:
+            reason = "cannot get the floating IP because the cluster is paused"
+        elif context.is_claiming(node) and not reason:
+            reason = f"is starting {context.address.resource}"
+        messages += [f"{node.name} {reason}"] if reason else []
+    # During a move, the general reason would only repeat the reason for the outage.
+    has_general_reason = readiness.verdict == "no" and readiness.reason and not context.is_moving
+    return [*messages, readiness.reason] if has_general_reason else messages
 
 
-def suggest_remediation(case: RuleContext, word: Ec2Findings) -> dict[str, Any]:
-    """The request that ends an outage, or else the one that tells more."""
-    is_astray = _of_the_address(case, word) is not None
-    if case.is_paused and (
-        is_astray or any(_asks(case, node) for node in list_standby_nodes(case))
+def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str, Any]:
+    """Return the API request, without the cluster ID, to recommend during an outage.
+
+    The action is "resume" or "failover" if that would end the outage, and "status" if recovery is
+    already in progress. Otherwise it is "doctor", which runs diagnostics.
+    """
+    is_ip_misplaced = _find_address_outage(context, findings) is not None
+    if context.is_paused and (
+        is_ip_misplaced
+        or any(_is_requesting_ip(context, node) for node in list_standby_nodes(context))
     ):
         return {"action": "resume"}
-    nodes = [*list_standby_nodes(case), *([case.holder] if case.holder else [])]
-    is_at_work = any(
-        case.resource_state(n) == "starting" and not unreachable_reason(case, n) for n in nodes
+    nodes = [*list_standby_nodes(context), *([context.holder] if context.holder else [])]
+    is_starting = any(
+        context.resource_state(node) == "starting" and not unreachable_reason(context, node)
+        for node in nodes
     )
-    if is_astray or is_at_work or case.request_address.request:
-        return {"action": "doctor" if is_astray else "status"}
-    # What nothing speaks against comes before what somebody may have meant to keep out.
-    nodes.sort(key=lambda node: bool(not_ready_reason(case, node)))
-    target = next((node for node in nodes if _could_be_forced(case, node, word)), None)
+    if is_ip_misplaced or is_starting or context.request_address.request:
+        return {"action": "doctor" if is_ip_misplaced else "status"}
+    # Prefer a ready node, because an operator may have excluded the other nodes on purpose.
+    nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
+    target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
     if target is None:
         return {"action": "doctor"}
-    is_named = len(case.state.find_nodes(target.name)) == 1 and "." not in target.name
-    which = {"resource": case.address.resource} if len(case.state.addresses) > 1 else {}
-    name = target.name if is_named else target.instance_id
-    return {"action": "failover", "target": name, "force": True, **which}
+    # Use the instance ID if the name is ambiguous, or if it contains a dot. Alerts rewrite dotted
+    # names so that they do not become links, which would break the command.
+    is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
+    selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
+    name = target.name if is_name_usable else target.instance_id
+    return {"action": "failover", "target": name, "force": True, **selector}
 
 
-def _asks(case: RuleContext, node: Node) -> bool:
-    return not unreachable_reason(case, node) and (
-        case.is_claiming(node) or get_reported_resource(case, node).claim is not None
+def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
+    """Return True if the node is reachable and needs the IP to start or run the service.
+
+    This includes a node whose start failed and which Pacemaker still bans for that failure.
+    """
+    return not unreachable_reason(context, node) and (
+        context.is_claiming(node) or get_reported_resource(context, node).claim is not None
     )
 
 
-def _could_be_forced(case: RuleContext, node: Node, word: Ec2Findings) -> bool:
-    said = get_reported_resource(case, node)
-    is_refused = node.instance_id in word.dry_run_errors or case.ineligible_reason(node)
+def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
+    """Return True if a forced failover to the node is safe to recommend and likely to work."""
+    reported = get_reported_resource(context, node)
+    is_refused = node.instance_id in findings.dry_run_errors or context.ineligible_reason(node)
     if (
-        unreachable_reason(case, node)
-        or rules.target_refusal_reason(case, node, force=True)
+        unreachable_reason(context, node)
+        or rules.target_refusal_reason(context, node, force=True)
         or is_refused
     ):
         return False
-    if rules.is_group_served_by(case, node) or case.displaced_elastic_ip(node):
+    if rules.is_group_served_by(context, node) or context.displaced_elastic_ip(node):
         return False
-    if said.reason_code is None:
-        return said.could_run is not False and said.next_node != ""
-    return said.reason_code in OVERRIDDEN_BY_FORCE
+    if reported.reason_code is None:
+        # An empty `next_node` means that Pacemaker would not start the resource on any node.
+        return reported.could_run is not False and reported.next_node != ""
+    return reported.reason_code in OVERRIDDEN_BY_FORCE

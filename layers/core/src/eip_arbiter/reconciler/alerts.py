@@ -1,4 +1,13 @@
-"""Which problems people hear of: each once when it begins, and once when it ends. Pure."""
+"""The logic that decides when a problem is alerted and when its alert is resolved.
+
+The reconciler checks each cluster once a minute, passes the current problems to `update_alerts`,
+sends the resulting notifications, and stores the new alert states for its next check. Normally,
+operators get one notification when a problem opens and one when it is resolved. This module
+performs no I/O.
+
+A problem is *flapping* if it keeps clearing and returning. A *failover request* is an operator's
+request to move the service. The *holder* is the node that a floating IP is assigned to.
+"""
 
 from __future__ import annotations
 
@@ -11,120 +20,164 @@ from eip_arbiter.health.problems import ClusterHealth
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_duration, format_time
 
-PLANNED = ("pause", "failover-pending")
-CURES = ("failover", "resume")
-"""An open alert is sent again when one of these would now end its outage."""
+PLANNED_KINDS = ("pause", "failover-pending")
+"""The kinds of problems that are never alerted, because an operator caused them on purpose."""
+RECOVERY_ACTIONS = ("failover", "resume")
+"""The actions that can end an outage. An open alert is sent again when one becomes possible."""
 FLAP_THRESHOLD = 3
-"""What begins so often, each time within an hour, is told at once and stays open for a while."""
-FLAP_RESOLVE_DELAY_MS = 1_800_000
-AGAIN_MS = 300_000
-"""What comes back under an open alert is told again once it has lasted so long."""
+"""The number of occurrences, each within an hour of the last, that mark a problem as flapping.
 
-Step = tuple[AlertState, Notification | None]
+A flapping problem is alerted without a grace period.
+"""
+FLAP_RESOLVE_DELAY_MS = 1_800_000
+"""How long a flapping problem must stay clear before its alert is resolved."""
+REALERT_DELAY_MS = 300_000
+"""How long a problem that returns while its alert is open must last before it is alerted again."""
+
+AlertUpdate = tuple[AlertState, Notification | None]
+"""The new state of an alert, and the notification to send, if any."""
 
 
 def update_alerts(
-    cluster: ClusterHealth, seen: CheckResult, now_ms: int
+    cluster: ClusterHealth, last_check: CheckResult, now_ms: int
 ) -> tuple[dict[str, AlertState], list[Notification]]:
-    """The episodes after this look, by key, and what to announce."""
-    is_asked = any(each.kind == "failover-pending" for each in cluster.problems)
-    steps = {
-        each.key: _present(seen.alerts.get(each.key), each, now_ms, is_asked=is_asked)
-        for each in cluster.problems
+    """Return the cluster's new alert states, by problem key, and the notifications to send."""
+    has_request = any(problem.kind == "failover-pending" for problem in cluster.problems)
+    updates = {
+        problem.key: _update_active_problem(
+            last_check.alerts.get(problem.key), problem, now_ms, has_request=has_request
+        )
+        for problem in cluster.problems
     }
-    unknown = _unknown(cluster)
-    for key, episode in seen.alerts.items():
-        if key not in steps:
-            is_open = episode.notified_severity and not unknown.isdisjoint(
-                (key, episode.problem.kind)
+    undetectable = _find_undetectable_problems(cluster)
+    for key, alert in last_check.alerts.items():
+        if key not in updates:
+            # An alert stays open if its problem may still exist but cannot be detected now. The
+            # exception is an unconfirmed outage, which only means that no node is reporting and
+            # therefore ends as soon as any node reports.
+            stays_open = alert.notified_severity and not undetectable.isdisjoint(
+                (key, alert.problem.kind)
             )
-            # That no node is heard is over once one is.
-            is_open = is_open and not episode.problem.is_unconfirmed
-            steps[key] = (episode, None) if is_open else _gone(episode, cluster, now_ms)
-    kept = {
-        k: e
-        for k, (e, _) in steps.items()
-        if e.notified_severity or not 0 < e.cleared_at_ms <= now_ms - HOUR_MS
+            stays_open = stays_open and not alert.problem.is_unconfirmed
+            updates[key] = (
+                (alert, None) if stays_open else _update_cleared_problem(alert, cluster, now_ms)
+            )
+    # The state of a cleared problem is kept for an hour in order to detect flapping.
+    alerts = {
+        key: alert
+        for key, (alert, _) in updates.items()
+        if alert.notified_severity or not 0 < alert.cleared_at_ms <= now_ms - HOUR_MS
     }
-    return kept, [news for _, news in steps.values() if news]
+    return alerts, [notification for _, notification in updates.values() if notification]
 
 
-def restore_unsent(key: str, episodes: dict[str, AlertState], seen: CheckResult) -> AlertState:
-    """An episode whose news could not be sent, such that the next look has the same news."""
-    return seen.alerts.get(key) or replace(episodes[key], notified_severity="", notified_at_ms=0)
+def restore_unsent(key: str, alerts: dict[str, AlertState], last_check: CheckResult) -> AlertState:
+    """Return the alert state to store if the notification for problem `key` could not be sent.
+
+    The result is the state from the last check or, for a new problem, its state in `alerts` marked
+    as not notified. The next check then produces the notification again.
+    """
+    previous = last_check.alerts.get(key)
+    return previous or replace(alerts[key], notified_severity="", notified_at_ms=0)
 
 
-def _unknown(cluster: ClusterHealth) -> set[str]:
-    """The kinds and keys that may be missing from the list only because nobody can tell now."""
-    found = set[str]()
-    for each in cluster.addresses:
-        case = each.context
-        found |= set() if each.readiness.verdict == "yes" else {"failover"}
-        found |= {"node", "failover"} if case.request_address.request else set()
-        if case.holder is None or unreachable_reason(case, case.holder):
-            found |= {"split-brain", "multiple-active", "maintenance", "metadata"}
-            found.add(f"{cluster.cluster_id}/{case.address.resource}/down")
-    return found
+def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
+    """Return the kinds and keys of the problems that could exist now without being detected."""
+    undetectable = set[str]()
+    for health in cluster.addresses:
+        context = health.context
+        undetectable |= set() if health.readiness.verdict == "yes" else {"failover"}
+        undetectable |= {"node", "failover"} if context.request_address.request else set()
+        # Detecting these problems depends on reports from the node that holds the IP.
+        if context.holder is None or unreachable_reason(context, context.holder):
+            undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
+            undetectable.add(f"{cluster.cluster_id}/{context.address.resource}/down")
+    return undetectable
 
 
-def _present(before: AlertState | None, problem: Problem, now_ms: int, *, is_asked: bool) -> Step:
-    # The gap of a switchover is no trouble that repeats.
-    begins = (before is None or before.cleared_at_ms > 0) and not (problem.cause or is_asked)
-    episode = replace(before or AlertState(problem), problem=problem, cleared_at_ms=0)
-    # As a consequence it keeps no old count alive.
-    times = 0 if problem.cause and not episode.notified_severity else episode.count + begins
-    episode = replace(episode, count=times)
-    if problem.silenced_until_ms and episode.notified_severity:
+def _update_active_problem(
+    previous: AlertState | None, problem: Problem, now_ms: int, *, has_request: bool
+) -> AlertUpdate:
+    """Return the new alert state of a problem that exists now, and the notification, if any.
+
+    `previous` is the state from the last check, or None for a new problem. `has_request` is True if
+    an operator's failover request is pending in the cluster.
+    """
+    # The brief outage during a requested failover is expected, so it does not count as flapping.
+    is_new = (previous is None or previous.cleared_at_ms > 0) and not (problem.cause or has_request)
+    alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
+    count = 0 if problem.cause and not alert.notified_severity else alert.count + is_new
+    alert = replace(alert, count=count)
+    if problem.silenced_until_ms and alert.notified_severity:
         until = format_time(problem.silenced_until_ms)
-        said = f"Silenced until {until} (not resolved): {problem.message}"
-        return replace(episode, notified_severity=""), _event(
-            PROBLEM_RESOLVED, episode, now_ms, message=said
+        message = f"Silenced until {until} (not resolved): {problem.message}"
+        return replace(alert, notified_severity=""), _build_notification(
+            PROBLEM_RESOLVED, alert, now_ms, message=message
         )
-    if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED:
-        return episode, None
-    lasts_ms = now_ms - problem.since_ms
-    if before and episode.notified_severity:
-        is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(episode.notified_severity)
-        has_cure = (
-            problem.remediation["action"] in CURES
-            and before.problem.remediation["action"] not in CURES
+    if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED_KINDS:
+        return alert, None
+    duration_ms = now_ms - problem.since_ms
+    if previous and alert.notified_severity:
+        # The alert is already open, so it is sent again only if the situation has changed.
+        is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
+        became_recoverable = (
+            problem.remediation["action"] in RECOVERY_ACTIONS
+            and previous.problem.remediation["action"] not in RECOVERY_ACTIONS
         )
-        is_due = is_worse or has_cure
-        is_due = is_due or (episode.notified_at_ms < problem.since_ms and lasts_ms >= AGAIN_MS)
+        is_due = is_worse or became_recoverable
+        is_due = is_due or (
+            alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
+        )
     else:
-        is_due = lasts_ms >= problem.grace_ms or (episode.count >= FLAP_THRESHOLD and not is_asked)
+        is_due = duration_ms >= problem.grace_ms or (
+            alert.count >= FLAP_THRESHOLD and not has_request
+        )
     if not is_due:
-        return episode, None
-    often = f" This problem has occurred {episode.count} times, so the alert stays open until the"
-    often += f" problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
-    why = (problem.details + often * (episode.count >= FLAP_THRESHOLD)).strip()
-    episode = replace(episode, notified_severity=problem.severity, notified_at_ms=now_ms)
-    return episode, _event(PROBLEM_OPENED, episode, now_ms, details=why)
+        return alert, None
+    note = f" This problem has occurred {alert.count} times, so the alert stays open until the"
+    note += f" problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
+    details = (problem.details + note * (alert.count >= FLAP_THRESHOLD)).strip()
+    alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
+    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details)
 
 
-def _gone(before: AlertState, cluster: ClusterHealth, now_ms: int) -> Step:
-    episode = replace(before, cleared_at_ms=before.cleared_at_ms or now_ms)
-    is_often = episode.count >= FLAP_THRESHOLD
-    has_left = cluster.state and cluster.state.is_empty
-    if not episode.notified_severity or (
-        is_often and now_ms - episode.cleared_at_ms < FLAP_RESOLVE_DELAY_MS and not has_left
+def _update_cleared_problem(
+    previous: AlertState, cluster: ClusterHealth, now_ms: int
+) -> AlertUpdate:
+    """Return the new alert state of a problem that has cleared, and the notification, if any.
+
+    An open alert is resolved immediately, unless the problem is flapping. The alert of a flapping
+    problem stays open for `FLAP_RESOLVE_DELAY_MS`, or until the cluster is removed.
+    """
+    alert = replace(previous, cleared_at_ms=previous.cleared_at_ms or now_ms)
+    is_flapping = alert.count >= FLAP_THRESHOLD
+    is_removed = cluster.state and cluster.state.is_empty
+    if not alert.notified_severity or (
+        is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS and not is_removed
     ):
-        return episode, None
-    problem = episode.problem
-    lasted = (
-        f"The problem lasted about {format_duration(episode.cleared_at_ms - problem.since_ms)}."
+        return alert, None
+    problem = alert.problem
+    lasted = f"The problem lasted about {format_duration(alert.cleared_at_ms - problem.since_ms)}."
+    summary = f"The problem occurred {alert.count} times." if is_flapping else lasted
+    details = f"{summary} Current status: {cluster.message}"
+    overrides = {"message": f"Resolved: {problem.message}", "details": details}
+    return replace(alert, notified_severity=""), _build_notification(
+        PROBLEM_RESOLVED, alert, now_ms, **overrides
     )
-    summary = f"The problem occurred {episode.count} times." if is_often else lasted
-    why = f"{summary} Current status: {cluster.message}"
-    said = {"message": f"Resolved: {problem.message}", "details": why}
-    return replace(episode, notified_severity=""), _event(PROBLEM_RESOLVED, episode, now_ms, **said)
 
 
-def _event(kind: str, episode: AlertState, now_ms: int, **said: str) -> Notification:
-    problem = episode.problem
-    more = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(episode.count, 1)}
-    detail = {**problem.to_json(), **more, **said}
+def _build_notification(
+    kind: str, alert: AlertState, now_ms: int, **overrides: str
+) -> Notification:
+    """Build a `PROBLEM_OPENED` or `PROBLEM_RESOLVED` notification about the alert's problem.
+
+    `overrides` replace fields of the problem's JSON form, such as `message` or `details`.
+    """
+    problem = alert.problem
+    metadata = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(alert.count, 1)}
+    detail = {**problem.to_json(), **metadata, **overrides}
     if kind == PROBLEM_RESOLVED:
-        # The remediation for a resolved problem may do harm; the announcer adds `history` instead.
+        # Running the remediation after the problem is resolved could do harm. The notifier
+        # suggests the `history` command instead.
         del detail["command"], detail["action"]
     return Notification(kind, detail)
