@@ -47,13 +47,7 @@ from eip_arbiter.health.models import (
     ProbeResult,
     Problem,
 )
-from eip_arbiter.health.readiness import (
-    Outage,
-    get_reported_resource,
-    is_excluded_on_purpose,
-    partitioned_reason,
-    unreachable_reason,
-)
+from eip_arbiter.health.readiness import Outage, is_excluded_on_purpose, unreachable_reason
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 20_000
@@ -159,12 +153,12 @@ class ClusterHealth:
             return self.problems[0].full_message
         if self.state and self.state.is_empty:
             return f"{self.cluster_id} has left the arbiter."
-        holders = sorted(
-            {health.context.node_name(health.context.address.holder) for health in self.addresses}
-        )
-        running = f"the service is running on {join_names(holders)}" if holders else ""
-        status = f"is ok: {running}, and a failover would work" if running else "has no floating IP"
-        return f"{self.cluster_id} {status}."
+        if not self.addresses:
+            return f"{self.cluster_id} has no floating IP."
+        contexts = (health.context for health in self.addresses)
+        holders = sorted({context.node_name(context.address.holder) for context in contexts})
+        running = f"the service is running on {join_names(holders)}"
+        return f"{self.cluster_id} is ok: {running}, and a failover would work."
 
     @property
     def sort_key(self) -> tuple[bool, int, str]:
@@ -225,7 +219,7 @@ class ClusterRecord:
 class FleetReader(Protocol):
     """Read-only access to all clusters in the DynamoDB table.
 
-    Every method except `read_clusters` raises `StoreUnansweredError` if DynamoDB does not respond.
+    Every method except `read_clusters` raises `StoreError` if a DynamoDB call fails.
     """
 
     def list_cluster_ids(self) -> frozenset[str]:
@@ -265,24 +259,21 @@ class HealthChecker:
         """Return the health of all clusters that can be read within `FLEET_READ_TIMEOUT_MS`.
 
         Raises:
-            StoreUnansweredError: The list of cluster IDs could not be read.
+            StoreError: The list of cluster IDs could not be read.
         """
-        started_at_ms, cluster_ids, clusters = (
-            self.clock(),
-            sorted(reader.list_cluster_ids()),
-            list[ClusterHealth](),
-        )
+        started_at_ms = self.clock()
+        cluster_ids = sorted(reader.list_cluster_ids())
+        clusters, unread_count = [], len(cluster_ids)
         for record in reader.read_clusters(cluster_ids):
+            unread_count -= 1
             # A cluster that was removed leaves an empty state behind.
             if record.state and record.state.is_empty:
-                cluster_ids = [other for other in cluster_ids if other != record.cluster_id]
                 continue
             clusters.append(self.check_record(record))
             if self.clock() - started_at_ms > FLEET_READ_TIMEOUT_MS:
                 break
-        return FleetHealth(
-            tuple(sorted(clusters, key=lambda c: c.sort_key)), len(cluster_ids) - len(clusters)
-        )
+        clusters.sort(key=lambda cluster: cluster.sort_key)
+        return FleetHealth(tuple(clusters), unread_count)
 
     def check_record(self, record: ClusterRecord) -> ClusterHealth:
         """Return the health of a cluster from its record, even if the record is unusable.
@@ -295,22 +286,21 @@ class HealthChecker:
                 return self.check_cluster(record.state, record.last_check)
         except Exception as error:  # noqa: BLE001 - a corrupt cluster must not hide the others
             reason = f"{type(error).__name__}: {error}"
-        texts = f"The state of {cluster_id} cannot be read.", f"Reason: {sanitize(reason)}."
+        message = f"The state of {cluster_id} cannot be read."
+        details = f"Reason: {sanitize(reason)}."
         command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
-        problem = Problem(cluster_id, "", "unreadable", CRITICAL, *texts, command=command)
+        problem = Problem(cluster_id, "", "unreadable", CRITICAL, message, details, command=command)
         return ClusterHealth(cluster_id, (problem,))
 
     def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
         """Return the current health of a cluster, given its state and its last periodic check."""
-        now_ms, by_name = self.clock(), sorted(state.addresses.items())
-        all_addresses = [
-            AddressHealth(
-                RuleContext(state, address, self.policy, now_ms),
-                last_check.ec2.get(name, Ec2Findings()),
-            )
-            for name, address in by_name
-        ]
-        addresses = [health for health in all_addresses if not _is_retired(health)]
+        now_ms = self.clock()
+        addresses = []
+        for resource, address in sorted(state.addresses.items()):
+            context = RuleContext(state, address, self.policy, now_ms)
+            health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()))
+            if not _is_retired(health):
+                addresses.append(health)
         problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
         return ClusterHealth(state.cluster_id, problems, addresses, state)
 
@@ -346,15 +336,12 @@ def find_problems(
     for detected in _ProblemFinder(state, addresses, last_check).find_all(now_ms):
         # A problem that already existed at the last check keeps its earliest known start time.
         alert = last_check.alerts.get(detected.key)
-        start_times = [
-            detected.since_ms,
-            alert.problem.since_ms if alert and not alert.cleared_at_ms else 0,
-        ]
+        previous_since_ms = alert.problem.since_ms if alert and not alert.cleared_at_ms else 0
         silenced_until_ms = last_check.silences.get(detected.key, 0)
         problem = replace(
             detected,
             command=build_command(detected.cluster, detected.remediation, cli_options),
-            since_ms=min(filter(None, start_times), default=now_ms),
+            since_ms=min(filter(None, (detected.since_ms, previous_since_ms)), default=now_ms),
             silenced_until_ms=silenced_until_ms if silenced_until_ms > now_ms else 0,
         )
         # Several IPs can yield the same key. Keep the worst problem, preferably one with no cause.
@@ -367,24 +354,19 @@ def find_problems(
         replace(problem, cause=_find_root_cause(problem, by_key, cause_kinds))
         for problem in by_key.values()
     ]
-    return tuple(
-        sorted(problems, key=lambda p: (_get_sort_key(p, problems), bool(p.cause), _get_rank(p)))
-    )
+    return tuple(sorted(problems, key=lambda problem: _get_sort_key(problem, by_key)))
 
 
 def _get_rank(problem: Problem) -> tuple[int, int, str]:
     """Return a key that sorts problems by severity (worst first), then by kind and subject."""
-    return (
-        SEVERITIES.index(problem.severity),
-        list(RUNBOOK_SECTIONS).index(problem.kind),
-        problem.subject,
-    )
+    kind_rank = list(RUNBOOK_SECTIONS).index(problem.kind)
+    return SEVERITIES.index(problem.severity), kind_rank, problem.subject
 
 
-def _get_sort_key(problem: Problem, problems: list[Problem]) -> tuple[bool, tuple[int, int, str]]:
+def _get_sort_key(problem: Problem, by_key: Mapping[str, Problem]) -> tuple[object, ...]:
     """Return a key that sorts a problem directly after its cause, and silenced causes last."""
-    cause = next((other for other in problems if other.key == problem.cause), problem)
-    return bool(cause.silenced_until_ms), _get_rank(cause)
+    cause = by_key.get(problem.cause, problem)
+    return bool(cause.silenced_until_ms), _get_rank(cause), bool(problem.cause), _get_rank(problem)
 
 
 def _find_root_cause(problem: Problem, by_key: dict[str, Problem], cause_kinds: list[str]) -> str:
@@ -412,11 +394,18 @@ def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
         return f"{target_name} has not seen the request yet"
     if progress.state == "seen":
         return f"{target_name} is checking with Pacemaker whether it can run {resource}"
-    states = sorted(
-        (node.name, context.resource_state(node)) for node in context.state.verified_nodes.values()
-    )
+    nodes = context.state.verified_nodes.values()
+    states = sorted((node.name, context.resource_state(node)) for node in nodes)
     summary = join_names(f"{state} on {name}" for name, state in states)
     return f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"
+
+
+def _get_service_name(context: RuleContext) -> str:
+    """Return the resource name that identifies the floating IP's service in problem keys.
+
+    The IPs in a Pacemaker resource group form one service, so they all use the same name.
+    """
+    return min(address.resource for address in context.group)
 
 
 @dataclass(frozen=True)
@@ -437,136 +426,106 @@ class _ProblemFinder:
 
     def find_all(self, now_ms: int) -> Iterator[Problem]:
         """Yield all problems of the cluster, its floating IPs and its nodes."""
+        tag_errors = [sanitize(error) for error in self.last_check.tag_errors]
         reports = [node.report for node in self.state.verified_nodes.values() if node.report]
-        if not self.state.addresses and any(now_ms - r.sent_at_ms < HOUR_MS for r in reports):
+        is_in_use = any(now_ms - report.sent_at_ms < HOUR_MS for report in reports)
+        if is_in_use and not self.state.addresses:
+            message = "the cluster has no floating IP"
             reason = f"no usable address is tagged eip-arbiter:cluster={self.state.cluster_id}"
-            details = reason, *map(sanitize, self.last_check.tag_errors)
-            yield self._build(
-                "tags", "", "the cluster has no floating IP", *details, severity=WARNING
-            )
+            yield self._build("tags", "", message, reason, *tag_errors, severity=WARNING)
         for health in self.addresses:
             yield from self._check_service(health)
             yield from self._check_split_brain(health.context)
             # During an outage, node problems are reported as effects of the outage.
-            service = min(address.resource for address in health.context.group)
+            service = _get_service_name(health.context)
             outage_key = f"{self.state.cluster_id}/{service}/down" if health.outage else ""
             for problem in (*self._check_holder(health), *self._check_standbys(health)):
                 yield replace(problem, cause=outage_key or problem.cause)
         # Cluster-wide checks need a context, but any IP's context gives the same result.
-        for health in self.addresses[:1]:
-            yield from self._check_cluster_wide(health.context)
+        if self.addresses:
+            yield from self._check_cluster_wide(self.addresses[0].context)
         # `state.addresses` includes IPs that are no longer in use. They count here, because their
         # resource names still block a new IP.
-        if self.state.addresses and self.last_check.tag_errors:
-            message = "an address tag was not applied"
-            yield self._build("tags", "", message, *map(sanitize, self.last_check.tag_errors))
+        if self.state.addresses and tag_errors:
+            yield self._build("tags", "", "an address tag was not applied", *tag_errors)
 
     def _check_service(self, health: AddressHealth) -> Iterator[Problem]:
-        """Yield problems for an outage, a service active on multiple nodes, or a pending move."""
-        context, address, request = (
-            health.context,
-            health.context.address,
-            health.context.address.request,
-        )
-        service = min(member.resource for member in context.group)
+        """Yield problems for an outage, multiple active nodes and a pending failover request."""
+        context, address = health.context, health.context.address
+        service = _get_service_name(context)
         if outage := health.outage:
             label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
             message = f"DOWN: no node is serving {label}"
-            message = (
-                message
-                if outage.is_confirmed
-                else f"DOWN (unconfirmed): no node in {label} is reporting"
-            )
+            if not outage.is_confirmed:
+                message = f"DOWN (unconfirmed): no node in {label} is reporting"
             remediation = readiness.suggest_remediation(context, health.findings)
+            # The suggested action is "status" only if recovery is already in progress.
+            is_recovering = remediation["action"] == "status"
             yield self._build(
-                *(
-                    "down",
-                    service,
-                    message,
-                    outage.reason,
-                    *readiness.explain_no_takeover(context, health.readiness),
-                ),
+                "down",
+                service,
+                message,
+                outage.reason,
+                *readiness.explain_no_takeover(context, health.readiness),
                 severity=CRITICAL,
                 remediation=remediation,
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
-                grace_ms=RECOVERY_GRACE_MS
-                if remediation["action"] == "status"
-                else URGENT_GRACE_MS,
+                grace_ms=RECOVERY_GRACE_MS if is_recovering else URGENT_GRACE_MS,
             )
         if len(health.running_nodes) > 1:
             names = join_names(health.running_nodes)
             message = f"{address.resource} is active on {names} at the same time"
-            details = (
-                f"{context.node_name(address.holder)} has the floating IP",
-                "stop the service on every other node",
+            location = f"{context.node_name(address.holder)} has the floating IP"
+            advice = "stop the service on every other node"
+            problem = self._build(
+                "multiple-active", service, message, location, advice, severity=WARNING
             )
-            yield self._build(
-                "multiple-active",
-                service,
-                message,
-                *details,
-                severity=WARNING,
-                grace_ms=URGENT_GRACE_MS,
-            )
-        if request:
+            yield replace(problem, grace_ms=URGENT_GRACE_MS)
+        if request := address.request:
             target = context.node_name(request.target)
             message = f"the service is being moved to {target} at an operator's request"
             selector = {"resource": address.resource} if len(self.state.addresses) > 1 else {}
-            fields: dict[str, Any] = {"remediation": {"action": "cancel", **selector}}
-            details = (
-                describe_progress(context, request),
-                f"the request expires at {format_deadline(request.until_ms, context.now_ms)}",
-            )
-            yield self._build(
-                "failover-pending",
-                service,
-                message,
-                *details,
-                since_ms=request.issued_at_ms,
-                **fields,
-            )
+            remediation = {"action": "cancel", **selector}
+            progress = describe_progress(context, request)
+            expiry = f"the request expires at {format_deadline(request.until_ms, context.now_ms)}"
+            problem = self._build("failover-pending", service, message, progress, expiry)
+            yield replace(problem, since_ms=request.issued_at_ms, remediation=remediation)
 
     def _check_split_brain(self, context: RuleContext) -> Iterator[Problem]:
         """Yield a problem if the holder runs the service while other nodes act without it."""
         holder = context.holder
         if holder is None or unreachable_reason(context, holder) or not context.is_claiming(holder):
             return
-        names = [
-            node.name
-            for node in readiness.list_standby_nodes(context)
-            if readiness.is_split_from_holder(context, node)
-        ]
+        standbys = readiness.list_standby_nodes(context)
+        names = [node.name for node in standbys if readiness.is_split_from_holder(context, node)]
         if names:
             message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
             details = f"{holder.name} keeps the floating IP", "check the network between the nodes"
             # If another node has requested the IP, the arbiter's refusal dates the split-brain.
             refusal = context.address.replies.get(context.address.split_brain_claimant or "")
-            fields: dict[str, Any] = {
-                "since_ms": refusal.at_ms if refusal else 0,
-                "grace_ms": URGENT_GRACE_MS,
-            }
-            yield self._build("split-brain", "", message, *details, severity=WARNING, **fields)
+            problem = self._build("split-brain", "", message, *details, severity=WARNING)
+            yield replace(
+                problem, since_ms=refusal.at_ms if refusal else 0, grace_ms=URGENT_GRACE_MS
+            )
 
     def _check_holder(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield a problem if the IP's holder is unhealthy or is not running the service."""
         context, node = health.context, health.context.holder
         if node is None:
             return
-        reported, resource = get_reported_resource(context, node), context.address.resource
+        resource = context.address.resource
+        reported = readiness.get_reported_resource(context, node)
+        # An outage or a waiting move already reports that the service is not running.
+        is_explained = health.outage or context.move_blocked_by
         reason = unreachable_reason(context, node) or context.unavailable_reason(node)
         if reason is None and reported.state == "unknown":
-            reason = (
-                f"does not report the state of {resource}. Check the resources setting of its agent"
-            )
+            advice = "Check the resources setting of its agent"
+            reason = f"does not report the state of {resource}. {advice}"
         elif reason is None and reported.could_run is False and not context.request_address.request:
             suffix = readiness.format_pacemaker_reason(reported)
             reason = f"has the floating IP but cannot keep running {resource}{suffix}"
-        elif (
-            reason is None
-            and reported.state != "started"
-            and not (health.outage or context.move_blocked_by)
-        ):
+        elif reason is None and reported.state != "started" and not is_explained:
             reason = f"is not running {resource}"
         if reason:
             message = f"active node {node.name} is degraded"
@@ -575,42 +534,35 @@ class _ProblemFinder:
     def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
         context, prediction = health.context, health.readiness
-        standbys, first_warning_key = readiness.list_standby_nodes(context), ""
-        for node in sorted(
-            standbys, key=lambda node: is_excluded_on_purpose(context, node, health.findings)
-        ):
+        has_request = context.request_address.request is not None
+        # Faulty nodes come first, so that their problems can be the cause of later problems.
+        standbys = readiness.list_standby_nodes(context)
+        standbys.sort(key=lambda node: is_excluded_on_purpose(context, node, health.findings))
+        first_warning_key = ""
+        for node in standbys:
             reason = prediction.node_reasons.get(node.instance_id)
             is_intended = is_excluded_on_purpose(context, node, health.findings)
             # A lost standby node deserves a warning even if another node can still take over.
             is_serious = (
                 node.instance_id in prediction.blocking_nodes
                 or unreachable_reason(context, node)
-                or partitioned_reason(context, node)
+                or readiness.partitioned_reason(context, node)
             )
             # An intended exclusion is a problem only if it blocks a failover, and only if no
             # pending failover request could explain it.
-            if reason and (not is_intended or (is_serious and not context.request_address.request)):
+            if reason and (not is_intended or (is_serious and not has_request)):
                 message, severity = f"{node.name} cannot take over", WARNING if is_serious else INFO
-                cause = first_warning_key if is_intended else ""
-                problem = self._build_for_node(
-                    context, node, message, reason, severity=severity, cause=cause
-                )
-                first_warning_key = first_warning_key or (problem.key if is_serious else "")
-                yield problem
-        if (
-            prediction.reason
-            and not prediction.blocking_nodes
-            and not context.request_address.request
-        ):
+                problem = self._build_for_node(context, node, message, reason, severity=severity)
+                yield replace(problem, cause=first_warning_key if is_intended else "")
+                if is_serious and not first_warning_key:
+                    first_warning_key = problem.key
+        if prediction.reason and not prediction.blocking_nodes and not has_request:
             message = "a failover would not work"
-            message = (
-                message
-                if prediction.verdict == "no"
-                else "it is unknown whether a failover would work"
-            )
+            if prediction.verdict != "no":
+                message = "it is unknown whether a failover would work"
             # A lost node can explain why Pacemaker would lose quorum, but not why a tag is missing.
             cause = "" if health.findings.is_untagged else first_warning_key
-            service = min(address.resource for address in context.group)
+            service = _get_service_name(context)
             yield self._build(
                 "failover", service, message, prediction.reason, severity=WARNING, cause=cause
             )
@@ -659,29 +611,22 @@ class _ProblemFinder:
             fields["since_ms"] = node.report.sent_at_ms if node.report else 0
             advice = f"check that {node.instance_id} and its agent are running"
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
-            fields["remediation"], advice = (
-                {"action": "remove-node", "node": node.instance_id},
-                "replace the instance",
-            )
+            fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
+            advice = "replace the instance"
         explanation = f"{node.name} {reason}"
         return self._build("node", node.instance_id, message, explanation, advice, **fields)
 
     def _build_for_unverified(self, context: RuleContext, node: Node) -> Problem:
         """Build the problem for an instance that has the cluster's tag but never joined it."""
-        instance_id, report = node.instance_id, node.report
+        instance_id, cluster_id = node.instance_id, self.state.cluster_id
         corosync_cluster = sanitize(self.state.membership.unverified.get(instance_id, "unknown"))
-        message = (
-            f"{instance_id} is tagged for {self.state.cluster_id} but never joined it in Corosync"
-        )
-        suffix = (
-            f" and last reported {format_age(context.now_ms - report.sent_at_ms)}" if report else ""
-        )
-        details = (
-            f"it is in the Corosync cluster {corosync_cluster}{suffix}",
-            "it cannot get the floating IP",
-        )
+        message = f"{instance_id} is tagged for {cluster_id} but never joined it in Corosync"
+        status = f"it is in the Corosync cluster {corosync_cluster}"
+        if node.report:
+            status += f" and last reported {format_age(context.now_ms - node.report.sent_at_ms)}"
+        impact = "it cannot get the floating IP"
         advice = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
-        return self._build("unverified", instance_id, message, *details, advice)
+        return self._build("unverified", instance_id, message, status, impact, advice)
 
     def _build(
         self,
@@ -703,9 +648,10 @@ class _ProblemFinder:
             severity: One of `SEVERITIES`.
             **fields: Other `Problem` attributes.
         """
-        cluster, node_names = self.state.cluster_id, [n.name for n in self.state.nodes.values()]
+        cluster = self.state.cluster_id
         prefix = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
         # Node names, resource names and instance IDs keep their case at the start of a sentence.
+        node_names = (node.name for node in self.state.nodes.values())
         names = (*node_names, *self.state.addresses, *self.state.nodes)
         texts = (text if text.startswith(names) else text[0].upper() + text[1:] for text in details)
         paragraph = " ".join(f"{text}." for text in texts)

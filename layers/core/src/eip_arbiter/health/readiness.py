@@ -28,9 +28,9 @@ from eip_contract.report import ReasonCode, ResourceState
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Node
+from eip_arbiter.decision.models import LastReport, Node
 from eip_arbiter.health.models import Ec2Findings
-from eip_arbiter.text import format_duration, join_names, quote_untrusted, sanitize
+from eip_arbiter.text import format_age, join_names, quote_untrusted, sanitize
 
 DESCRIBE_LAG_MS = 60_000
 """How long after a move EC2 and the instance metadata may still show the IP's old location."""
@@ -91,6 +91,12 @@ def list_standby_nodes(context: RuleContext) -> list[Node]:
     return sorted(nodes, key=lambda node: (node.name, node.instance_id))
 
 
+def list_reachable_reports(context: RuleContext) -> list[LastReport]:
+    """Return the last report of each cluster member that is currently reachable."""
+    nodes = context.state.verified_nodes.values()
+    return [node.report for node in nodes if node.report and not unreachable_reason(context, node)]
+
+
 def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
     """Return the status of the IP's resource from the node's last report.
 
@@ -109,17 +115,18 @@ def not_ready_reason(
     such a node as a last resort, so operators need to be warned. Failed EC2 dry runs are considered
     only if `findings` is given.
     """
+    code = findings.dry_run_errors.get(node.instance_id) if findings else None
     reason = (
         unreachable_reason(context, node)
         or context.unavailable_reason(node)
         or context.unsuitable_reason(node)
+        or partitioned_reason(context, node)
+        or cannot_run_reason(context, node)
+        or context.cannot_take_over_reason(node)
     )
-    code = findings.dry_run_errors.get(node.instance_id) if findings else None
-    refused = (
-        f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}" if code else None
-    )
-    reason = reason or partitioned_reason(context, node) or cannot_run_reason(context, node)
-    return reason or context.cannot_take_over_reason(node) or refused
+    if code and not reason:
+        return f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}"
+    return reason
 
 
 def unreachable_reason(context: RuleContext, node: Node) -> str | None:
@@ -137,7 +144,8 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
 
 def partitioned_reason(context: RuleContext, node: Node) -> str | None:
     """Return a reason if the node lacks quorum and cannot reach a holder that has quorum."""
-    holder, members = context.holder, node.report.members if node.report else ()
+    holder = context.holder
+    members = node.report.members if node.report else ()
     if holder is None or holder.name in members or unreachable_reason(context, holder):
         return None
     is_isolated = context.is_in_minority(node) and not context.is_in_minority(holder)
@@ -188,12 +196,10 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
         return False
     reported = get_reported_resource(context, node)
     # An unknown reason may be a failure, so it must not hide the node's problem.
-    is_unexplained = reported.could_run is False and reported.reason_code in (
-        None,
-        ReasonCode.UNKNOWN,
-    )
+    if reported.could_run is False and reported.reason_code in (None, ReasonCode.UNKNOWN):
+        return False
     has_failed = reported.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
-    return not (reported.state == "failed" or has_failed or is_unexplained)
+    return not (reported.state == "failed" or has_failed)
 
 
 def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
@@ -203,9 +209,7 @@ def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
     report has a `ballot` only if the node uses the quorum device.
     """
     nodes = context.state.verified_nodes.values()
-    reports = (
-        node.report for node in nodes if node.report and not unreachable_reason(context, node)
-    )
+    reports = list_reachable_reports(context)
     if not any(last.ballot and len(last.members) > 1 and not last.suspects for last in reports):
         return []
     return sorted(
@@ -235,21 +239,17 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
     if not ready:
         return replace(result, blocking_nodes=tuple(node_reasons))
     # A ready node does not help if Pacemaker would choose a different node, or no node at all.
-    if unusable := sorted(
-        (reporter, name) for reporter, name in next_nodes.items() if name not in ready
-    ):
-        blocking = [node.instance_id for node in standbys if node.name in dict(unusable).values()]
-        return replace(
-            result, blocking_nodes=blocking, reason=_describe_bad_placement(context, *unusable[0])
-        )
-    unconfirmed = [
-        ready[name] for name in next_nodes.values() if not _has_prediction(context, ready[name])
-    ]
-    reason = (
-        _describe_missing_prediction(context, (unconfirmed or [*ready.values()])[0])
-        if unconfirmed or not next_nodes
-        else ""
-    )
+    if unusable := {reporter: name for reporter, name in next_nodes.items() if name not in ready}:
+        blocking = [node.instance_id for node in standbys if node.name in unusable.values()]
+        reporter = min(unusable)
+        reason = _describe_bad_placement(context, reporter, unusable[reporter])
+        return replace(result, blocking_nodes=blocking, reason=reason)
+    # The verdict is "yes" only if a next node is known and has checked that it can run the service.
+    targets = [ready[name] for name in next_nodes.values()]
+    unconfirmed = [node for node in targets if not _has_prediction(context, node)]
+    if not targets:
+        unconfirmed = list(ready.values())
+    reason = _describe_missing_prediction(context, unconfirmed[0]) if unconfirmed else ""
     if findings.describe_error:
         error = sanitize(findings.describe_error)
         reason = f"the location of the floating IP could not be read from EC2: {error}"
@@ -258,10 +258,7 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
 
 def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
     """Return what would prevent a failover regardless of the target node, or None."""
-    address, nodes = (
-        context.address,
-        [node for node in context.state.verified_nodes.values() if context.is_fresh(node)],
-    )
+    address = context.address
     if findings.is_untagged:
         return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
     if unfinished := _describe_unfinished_move(context):
@@ -269,11 +266,14 @@ def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> s
     if not list_standby_nodes(context):
         return "the cluster has no other node"
     if context.holder is None:
+        in_use = liveness.in_use_reason(context.state, address, context.now_ms)
         unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
-        return f"the nodes {liveness.in_use_reason(context.state, address, context.now_ms) or unrequested}"
+        return f"the nodes {in_use or unrequested}"
+    nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
     for node in nodes:
         # Reports identify peers by name, so the arbiter cannot distinguish nodes with equal names.
-        if len(instance_ids := sorted(n.instance_id for n in nodes if n.name == node.name)) > 1:
+        instance_ids = sorted(other.instance_id for other in nodes if other.name == node.name)
+        if len(instance_ids) > 1:
             return f"{join_names(instance_ids)} both report as {node.name}"
     return None
 
@@ -286,10 +286,8 @@ def _describe_unfinished_move(context: RuleContext) -> str | None:
             f"the move to {target} is waiting, because {target} is not running {address.resource} "
             f"and {node.name} may be running it"
         )
-    is_overdue = (
-        context.is_moving
-        and context.now_ms - address.changed_at_ms >= context.policy.move_timeout_ms
-    )
+    elapsed_ms = context.now_ms - address.changed_at_ms
+    is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
     return f"EC2 has not confirmed the move to {target}" if is_overdue else None
 
 
@@ -300,19 +298,13 @@ def _predict_next_nodes(context: RuleContext, ready: Mapping[str, Node]) -> dict
     the resource would not start. `ready` contains the nodes that can take over, by name.
     """
     next_nodes = {}
-    ineligible = {
-        node.name for node in list_standby_nodes(context) if context.ineligible_reason(node)
-    }
-    for node in (
-        n
-        for n in list_standby_nodes(context)
-        if not (unreachable_reason(context, n) or partitioned_reason(context, n))
-    ):
-        name = (
-            node.name
-            if context.is_claiming(node)
-            else get_reported_resource(context, node).next_node
-        )
+    standbys = list_standby_nodes(context)
+    ineligible = {node.name for node in standbys if context.ineligible_reason(node)}
+    for node in standbys:
+        if unreachable_reason(context, node) or partitioned_reason(context, node):
+            continue
+        reported = get_reported_resource(context, node)
+        name = node.name if context.is_claiming(node) else reported.next_node
         # A prediction that names the holder does not show what happens if the holder fails.
         if name not in (None, context.node_name(context.address.holder)):
             # The arbiter refuses a start on an ineligible node, so Pacemaker tries another node.
@@ -338,17 +330,14 @@ def _describe_bad_placement(context: RuleContext, reporter: str, target: str) ->
     `reporter` is the name of the node that made the prediction. `target` is the name of the
     predicted node, or "" if the resource would not start.
     """
-    prefix = f"Pacemaker on {reporter} would start {context.address.resource}"
+    resource = context.address.resource
     if target:
-        return f"{prefix} on {target}, which cannot get the floating IP"
-    reason = next(
-        get_reported_resource(context, node).reason
-        for node in list_standby_nodes(context)
-        if node.name == reporter
-    )
-    return f"Pacemaker on {reporter} would not start {context.address.resource} on any node" + (
-        f": it reports {quote_untrusted(reason)}" if reason else ""
-    )
+        prediction = f"Pacemaker on {reporter} would start {resource} on {target}"
+        return f"{prediction}, which cannot get the floating IP"
+    node = next(node for node in list_standby_nodes(context) if node.name == reporter)
+    reason = get_reported_resource(context, node).reason
+    suffix = f": it reports {quote_untrusted(reason)}" if reason else ""
+    return f"Pacemaker on {reporter} would not start {resource} on any node{suffix}"
 
 
 # Outages and their remediation.
@@ -361,9 +350,8 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     while its agent is not reporting or cannot query Pacemaker.
     """
     address, nodes = context.address, context.state.verified_nodes.values()
-    node = context.location or next(
-        (n for n in nodes if n.interface_id == address.interface_id), None
-    )
+    nodes_with_ip = (node for node in nodes if node.interface_id == address.interface_id)
+    node = context.location or next(nodes_with_ip, None)
     if node is None:
         unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
         # An IP on a network interface outside the cluster may be served there.
@@ -385,11 +373,8 @@ def _is_serving_after_manual_move(context: RuleContext, node: Node) -> bool:
     if report is None or report.sent_at_ms - address.changed_at_ms < DESCRIBE_LAG_MS:
         return False
     has_ip = address.ip in (report.public_ips or ())
-    return (
-        has_ip
-        and context.resource_state(node) == "started"
-        and not unreachable_reason(context, node)
-    )
+    is_running = context.resource_state(node) == "started"
+    return has_ip and is_running and not unreachable_reason(context, node)
 
 
 def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
@@ -397,17 +382,11 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
 
     The outage is unconfirmed if the node is unreachable but no peer can report on it.
     """
-    reason, since_ms = (
-        unreachable_reason(context, node),
-        node.report.sent_at_ms if node.report else 0,
-    )
+    reason = unreachable_reason(context, node)
+    since_ms = node.report.sent_at_ms if node.report else 0
     if reason is None or liveness.shutdown_state(node):
         return Outage(f"{node.name} {reason}", since_ms) if reason else None
-    reports = (
-        n.report
-        for n in context.state.verified_nodes.values()
-        if n.report and not unreachable_reason(context, n)
-    )
+    reports = list_reachable_reports(context)
     peers = [report for report in reports if report.pacemaker_state not in ("offline", "unknown")]
     # If a peer still sees the node in Corosync, only the node's reports are missing.
     if any(node.name in peer.members and node.name not in peer.suspects for peer in peers):
@@ -422,75 +401,59 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
 
 def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     """Return an outage if the IP is not on the node that should serve it, or else None."""
-    address, report = context.address, context.holder.report if context.holder else None
-    ip, holder_name, since_ms = address.ip, context.node_name(address.holder), address.changed_at_ms
+    address = context.address
+    ip, holder_name = address.ip, context.node_name(address.holder)
+    report = context.holder.report if context.holder else None
     # Instance metadata shows Elastic IPs, but not IPs that are routed to the node. Routed IPs have
     # no private IP index.
     metadata_ips = report.public_ips if report and address.private_ip_index is not None else None
+    # Findings from before the IP's last change are out of date.
+    is_misplaced = findings.wrong_location and findings.at_ms >= address.changed_at_ms
     if context.move_blocked_by:
         # The move is waiting because its target is not running the service. Traffic may go to the
         # target anyway if an earlier EC2 call timed out but succeeded, or changed only some routes.
-        has_moved = context.location is context.holder or (
-            findings.wrong_location and findings.at_ms >= since_ms
-        )
+        has_moved = context.location is context.holder or is_misplaced
         reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
         return Outage(reason, 0) if has_moved else None
     if context.is_moving and ip not in (metadata_ips or ()):
-        code = findings.dry_run_errors.get(address.holder or "")
         failure = "refused to move" if address.is_denied else "has not moved"
-        suffix = (
-            f": {sanitize(code)}"
-            if code
-            else " because of API rate limiting"
-            if address.throttled
-            else ""
-        )
-        return Outage(f"EC2 {failure} {ip} to {holder_name}{suffix}", since_ms)
-    if findings.wrong_location and findings.at_ms >= since_ms:
-        evidence = f"EC2 showed it {findings.wrong_location} {format_duration(context.now_ms - findings.at_ms)} ago"
-        return Outage(f"{ip} was moved away from {holder_name} outside the arbiter: {evidence}", 0)
-    is_settled = report is not None and report.sent_at_ms - since_ms >= DESCRIBE_LAG_MS
-    if (
-        is_settled
-        and metadata_ips is not None
-        and ip not in metadata_ips
-        and not address.false_drift_count
-    ):
-        return Outage(f"{ip} was moved away from {holder_name} outside the arbiter", 0)
-    return None
+        suffix = " because of API rate limiting" if address.throttled else ""
+        if code := findings.dry_run_errors.get(address.holder or ""):
+            suffix = f": {sanitize(code)}"
+        return Outage(f"EC2 {failure} {ip} to {holder_name}{suffix}", address.changed_at_ms)
+    reason = f"{ip} was moved away from {holder_name} outside the arbiter"
+    if is_misplaced:
+        age = format_age(context.now_ms - findings.at_ms)
+        return Outage(f"{reason}: EC2 showed it {findings.wrong_location} {age}", 0)
+    # Trust the holder's metadata only if it has had time to update and EC2 has not disproved it.
+    is_current = report is not None and report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_missing = metadata_ips is not None and ip not in metadata_ips
+    return (
+        Outage(reason, 0) if is_missing and is_current and not address.false_drift_count else None
+    )
 
 
 def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     """Return an outage if `node`, which has the IP, reports that the service is not running."""
-    reported, resource, report = (
-        get_reported_resource(context, node),
-        context.address.resource,
-        node.report,
-    )
-    if (
-        report is None
-        or unreachable_reason(context, node)
-        or reported.reason_code is ReasonCode.RESOURCE_MISSING
-    ):
+    reported, resource = get_reported_resource(context, node), context.address.resource
+    is_unconfigured = reported.reason_code is ReasonCode.RESOURCE_MISSING
+    if node.report is None or unreachable_reason(context, node) or is_unconfigured:
         return None
-    since_ms = max(report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
+    since_ms = max(node.report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
     if reported.state == "starting":
         return Outage(f"{node.name} is starting {resource}", since_ms)
     if reported.state in ("stopped", "failed"):
-        return Outage(
-            f"{node.name} {not_ready_reason(context, node) or f'is not running {resource}'}",
-            since_ms,
-        )
-    is_running = reported.state == "started" and report.pacemaker_state == "online"
+        reason = not_ready_reason(context, node) or f"is not running {resource}"
+        return Outage(f"{node.name} {reason}", since_ms)
+    is_running = reported.state == "started" and node.report.pacemaker_state == "online"
     # If the IP's resource is running although Pacemaker reports that the node cannot run the
     # service, another part of the service is down, unless the service is being moved on purpose.
     # An unknown reason may also be a planned move, so it is not evidence of an outage.
     planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
     may_be_planned = context.request_address.request or reported.reason_code in planned_codes
     if is_running and reported.could_run is False and not may_be_planned:
-        return Outage(
-            f"{node.name} is running only part of the service{format_pacemaker_reason(reported)}", 0
-        )
+        suffix = format_pacemaker_reason(reported)
+        return Outage(f"{node.name} is running only part of the service{suffix}", 0)
     return None
 
 
@@ -516,12 +479,11 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     already in progress. Otherwise it is "doctor", which runs diagnostics.
     """
     is_ip_misplaced = _find_address_outage(context, findings) is not None
-    if context.is_paused and (
-        is_ip_misplaced
-        or any(_is_requesting_ip(context, node) for node in list_standby_nodes(context))
-    ):
+    standbys = list_standby_nodes(context)
+    is_ip_requested = any(_is_requesting_ip(context, node) for node in standbys)
+    if context.is_paused and (is_ip_misplaced or is_ip_requested):
         return {"action": "resume"}
-    nodes = [*list_standby_nodes(context), *([context.holder] if context.holder else [])]
+    nodes = [*standbys, context.holder] if context.holder else standbys
     is_starting = any(
         context.resource_state(node) == "starting" and not unreachable_reason(context, node)
         for node in nodes
@@ -533,8 +495,8 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
     if target is None:
         return {"action": "doctor"}
-    # Use the instance ID if the name is ambiguous, or if it contains a dot. Alerts rewrite dotted
-    # names so that they do not become links, which would break the command.
+    # Use the instance ID if the name is ambiguous, or if it contains a dot, because email and chat
+    # programs could display such a name as a link.
     is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
     selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
     name = target.name if is_name_usable else target.instance_id
@@ -554,14 +516,14 @@ def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
 def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
     """Return True if a forced failover to the node is safe to recommend and likely to work."""
     reported = get_reported_resource(context, node)
-    is_refused = node.instance_id in findings.dry_run_errors or context.ineligible_reason(node)
     if (
         unreachable_reason(context, node)
         or rules.target_refusal_reason(context, node, force=True)
-        or is_refused
+        or node.instance_id in findings.dry_run_errors
+        or context.ineligible_reason(node)
+        or context.displaced_elastic_ip(node)
+        or rules.is_group_served_by(context, node)
     ):
-        return False
-    if rules.is_group_served_by(context, node) or context.displaced_elastic_ip(node):
         return False
     if reported.reason_code is None:
         # An empty `next_node` means that Pacemaker would not start the resource on any node.

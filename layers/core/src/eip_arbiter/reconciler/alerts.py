@@ -55,13 +55,11 @@ def update_alerts(
             # An alert stays open if its problem may still exist but cannot be detected now. The
             # exception is an unconfirmed outage, which only means that no node is reporting and
             # therefore ends as soon as any node reports.
-            stays_open = alert.notified_severity and not undetectable.isdisjoint(
-                (key, alert.problem.kind)
-            )
-            stays_open = stays_open and not alert.problem.is_unconfirmed
-            updates[key] = (
-                (alert, None) if stays_open else _update_cleared_problem(alert, cluster, now_ms)
-            )
+            may_persist = key in undetectable or alert.problem.kind in undetectable
+            if alert.notified_severity and may_persist and not alert.problem.is_unconfirmed:
+                updates[key] = alert, None
+            else:
+                updates[key] = _update_cleared_problem(alert, cluster, now_ms)
     # The state of a cleared problem is kept for an hour in order to detect flapping.
     alerts = {
         key: alert
@@ -86,8 +84,11 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
     undetectable = set[str]()
     for health in cluster.addresses:
         context = health.context
-        undetectable |= set() if health.readiness.verdict == "yes" else {"failover"}
-        undetectable |= {"node", "failover"} if context.request_address.request else set()
+        if health.readiness.verdict != "yes":
+            undetectable.add("failover")
+        # Some of these problems are suppressed while an operator's failover request is pending.
+        if context.request_address.request:
+            undetectable |= {"node", "failover"}
         # Detecting these problems depends on reports from the node that holds the IP.
         if context.holder is None or unreachable_reason(context, context.holder):
             undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
@@ -104,78 +105,69 @@ def _update_active_problem(
     an operator's failover request is pending in the cluster.
     """
     # The brief outage during a requested failover is expected, so it does not count as flapping.
-    is_new = (previous is None or previous.cleared_at_ms > 0) and not (problem.cause or has_request)
+    is_new = previous is None or previous.cleared_at_ms > 0
     alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
-    count = 0 if problem.cause and not alert.notified_severity else alert.count + is_new
-    alert = replace(alert, count=count)
+    if is_new and not (problem.cause or has_request):
+        alert = replace(alert, count=alert.count + 1)
+    # A problem that is only the effect of another problem must not preserve an old flap count.
+    if problem.cause and not alert.notified_severity:
+        alert = replace(alert, count=0)
     if problem.silenced_until_ms and alert.notified_severity:
         until = format_time(problem.silenced_until_ms)
         message = f"Silenced until {until} (not resolved): {problem.message}"
-        return replace(alert, notified_severity=""), _build_notification(
-            PROBLEM_RESOLVED, alert, now_ms, message=message
-        )
+        notification = _build_notification(PROBLEM_RESOLVED, alert, now_ms, message=message)
+        return replace(alert, notified_severity=""), notification
     if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED_KINDS:
         return alert, None
     duration_ms = now_ms - problem.since_ms
+    is_flapping = alert.count >= FLAP_THRESHOLD
     if previous and alert.notified_severity:
         # The alert is already open, so it is sent again only if the situation has changed.
         is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
-        became_recoverable = (
-            problem.remediation["action"] in RECOVERY_ACTIONS
-            and previous.problem.remediation["action"] not in RECOVERY_ACTIONS
-        )
-        is_due = is_worse or became_recoverable
-        is_due = is_due or (
-            alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
-        )
+        is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
+        was_recoverable = previous.problem.remediation["action"] in RECOVERY_ACTIONS
+        has_returned = alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
+        is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
     else:
-        is_due = duration_ms >= problem.grace_ms or (
-            alert.count >= FLAP_THRESHOLD and not has_request
-        )
+        is_due = duration_ms >= problem.grace_ms or (is_flapping and not has_request)
     if not is_due:
         return alert, None
-    note = f" This problem has occurred {alert.count} times, so the alert stays open until the"
-    note += f" problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
-    details = (problem.details + note * (alert.count >= FLAP_THRESHOLD)).strip()
+    details = problem.details
+    if is_flapping:
+        details += f" This problem has occurred {alert.count} times, so the alert stays open until"
+        details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
-    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details)
+    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details.strip())
 
 
-def _update_cleared_problem(
-    previous: AlertState, cluster: ClusterHealth, now_ms: int
-) -> AlertUpdate:
+def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: int) -> AlertUpdate:
     """Return the new alert state of a problem that has cleared, and the notification, if any.
 
     An open alert is resolved immediately, unless the problem is flapping. The alert of a flapping
     problem stays open for `FLAP_RESOLVE_DELAY_MS`, or until the cluster is removed.
     """
-    alert = replace(previous, cleared_at_ms=previous.cleared_at_ms or now_ms)
+    alert = replace(alert, cleared_at_ms=alert.cleared_at_ms or now_ms)
     is_flapping = alert.count >= FLAP_THRESHOLD
     is_removed = cluster.state and cluster.state.is_empty
-    if not alert.notified_severity or (
-        is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS and not is_removed
-    ):
+    may_return = is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS
+    if not alert.notified_severity or (may_return and not is_removed):
         return alert, None
-    problem = alert.problem
-    lasted = f"The problem lasted about {format_duration(alert.cleared_at_ms - problem.since_ms)}."
-    summary = f"The problem occurred {alert.count} times." if is_flapping else lasted
-    details = f"{summary} Current status: {cluster.message}"
-    overrides = {"message": f"Resolved: {problem.message}", "details": details}
-    return replace(alert, notified_severity=""), _build_notification(
-        PROBLEM_RESOLVED, alert, now_ms, **overrides
-    )
+    duration = format_duration(alert.cleared_at_ms - alert.problem.since_ms)
+    summary = f"occurred {alert.count} times" if is_flapping else f"lasted about {duration}"
+    details = f"The problem {summary}. Current status: {cluster.message}"
+    overrides = {"message": f"Resolved: {alert.problem.message}", "details": details}
+    notification = _build_notification(PROBLEM_RESOLVED, alert, now_ms, **overrides)
+    return replace(alert, notified_severity=""), notification
 
 
-def _build_notification(
-    kind: str, alert: AlertState, now_ms: int, **overrides: str
-) -> Notification:
+def _build_notification(kind: str, alert: AlertState, now_ms: int, **fields: str) -> Notification:
     """Build a `PROBLEM_OPENED` or `PROBLEM_RESOLVED` notification about the alert's problem.
 
-    `overrides` replace fields of the problem's JSON form, such as `message` or `details`.
+    `fields` override values in the problem's JSON form, such as `message` or `details`.
     """
     problem = alert.problem
     metadata = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(alert.count, 1)}
-    detail = {**problem.to_json(), **metadata, **overrides}
+    detail = {**problem.to_json(), **metadata, **fields}
     if kind == PROBLEM_RESOLVED:
         # Running the remediation after the problem is resolved could do harm. The notifier
         # suggests the `history` command instead.
