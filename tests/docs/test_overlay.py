@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from docs.pages import ROOT, blocks, fences
-from eip_arbiter.aws.routes import declared
+from eip_arbiter.aws.routes import parse_route_tags
 from needs import needed
 
 PAGE = "overlay.md"
@@ -24,8 +24,8 @@ def test_every_block_is_marked() -> None:
 def test_the_arbiter_takes_a_tables_tag_as_the_reference_shows_it() -> None:
     reference = (ROOT / "docs/reference.md").read_text()
     ((key, value),) = re.findall(r"`(eip-arbiter:route:.+?)`.*`(web .+?)`", reference)
-    ((destination, said),) = declared({"Tags": [{"Key": key, "Value": value}]}).items()
-    assert (said.cluster, said.resource, said.wrong_of(destination)) == ("web", "vip", "")
+    ((destination, said),) = parse_route_tags({"Tags": [{"Key": key, "Value": value}]}).items()
+    assert (said.cluster, said.resource, said.validate(destination)) == ("web", "vip", "")
     assert said.require_address
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import Any
 
 from eip_arbiter.aws import routes
-from eip_arbiter.aws.routes import TAG_ROUTES, RouteProvider, RouteSet, declared, target
+from eip_arbiter.aws.routes import TAG_ROUTES, RouteProvider, RouteSet, parse_route_tags
 
 from simulation.mutant import Patch, mutant
 
@@ -15,22 +15,22 @@ from simulation.mutant import Patch, mutant
 @mutant
 def settled_with_one_table_missing() -> list[Patch]:
     """What some tables took is done, whatever became of the others."""
-    lead = RouteProvider._lead
+    lead = RouteProvider._update_route
 
     def lead_some(self: RouteProvider, *move: Any) -> None:
         lead(self, *move)
 
-    return [(RouteProvider, "_lead", lead_some)]
+    return [(RouteProvider, "_update_route", lead_some)]
 
 
 @mutant
 def toggled_to_whoever_does_not_have_it() -> list[Patch]:
     """A move changes sides in each table, also in those that an earlier try had changed."""
-    elsewhere, lead = RouteProvider._elsewhere, RouteProvider._lead
+    elsewhere, lead = RouteProvider._find_outdated_tables, RouteProvider._update_route
     led: dict[str, str] = {}
 
     def looked(self: RouteProvider, place: RouteSet, interface_id: str) -> tuple[str, ...]:
-        led.update({t["RouteTableId"]: target(t, place.destination) for t in self._seen(place)})
+        led.update(routes._get_targets(self._read_tables(place), place.destination))
         return elsewhere(self, place, interface_id)
 
     def toggle(
@@ -40,24 +40,27 @@ def toggled_to_whoever_does_not_have_it() -> list[Patch]:
         is_there = led.get(table) == interface_id
         return lead(self, place, table, others[0] if is_there and others else interface_id, *more)
 
-    return [(RouteProvider, "_elsewhere", looked), (RouteProvider, "_lead", toggle)]
+    return [
+        (RouteProvider, "_find_outdated_tables", looked),
+        (RouteProvider, "_update_route", toggle),
+    ]
 
 
 @mutant
 def resumed_on_a_table_of_another_cluster() -> list[Patch]:
     """The tables of an address are all that declare it, whichever cluster's they are."""
-    change = RouteProvider._change
+    change = RouteProvider._update_tables
 
     def change_all(self: RouteProvider, place: RouteSet, _tables: Any, *how: Any) -> None:
-        tables = routes._described(self._looks, "tag-key", TAG_ROUTES)
-        declaring = [t["RouteTableId"] for t in tables if place.destination in declared(t)]
+        tables = routes._describe_tables(self._read_client, "tag-key", TAG_ROUTES)
+        declaring = [t["RouteTableId"] for t in tables if place.destination in parse_route_tags(t)]
         change(self, place, declaring, *how)
 
-    return [(RouteProvider, "_change", change_all)]
+    return [(RouteProvider, "_update_tables", change_all)]
 
 
 @mutant
 def default_route_touched() -> list[Patch]:
     """A destination that is read wrongly stands for all."""
     parameter = property(lambda self: {"DestinationCidrBlock": "0.0.0.0/0"})
-    return [(RouteSet, "parameter", parameter)]
+    return [(RouteSet, "destination_parameter", parameter)]

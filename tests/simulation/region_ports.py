@@ -182,7 +182,9 @@ class RegionPorts(Ports):
         self._describe()
         found = region.ec2.tagged(cluster_id)
         for provider in region.mover_providers.values():
-            found += provider.tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
+            found += (
+                provider.describe_tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
+            )
         return found
 
     def _describe(self) -> None:
@@ -229,7 +231,7 @@ class Preflight(CountedEc2):
         """As the shipped kind: the whole Internet reaches them."""
         return []
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """The tagged addresses, and where they are."""
         ec2 = self._region.ec2
         self._asked()

@@ -68,7 +68,7 @@ class RouteTables:
         """Declares an address in its tables, and makes its routes as an operator does."""
         allocation_id = address.allocation_id
         self._ec2.addresses[allocation_id] = (cluster_id, address)
-        place = RouteSet.of(allocation_id)
+        place = RouteSet.parse(allocation_id)
         for table_id in place.tables:
             gateway = f"igw-{vpc_id.removeprefix('vpc-')}"
             self._tables.setdefault(table_id, Table(table_id, vpc_id, {DEFAULT_ROUTE: gateway}))
@@ -77,14 +77,14 @@ class RouteTables:
 
     def lead_all(self, now: float, allocation_id: str, interface_id: str, *, lag: float) -> None:
         """Somebody changes all routes of an address by hand, or deletes them for ""."""
-        for table_id in RouteSet.of(allocation_id).tables:
+        for table_id in RouteSet.parse(allocation_id).tables:
             self.lead_by_hand(now, table_id, allocation_id, interface_id, lag=lag)
 
     def lead_by_hand(
         self, now: float, table_id: str, allocation_id: str, interface_id: str, *, lag: float
     ) -> None:
         """Somebody changes one route of an address by hand, or deletes it for ""."""
-        destination = RouteSet.of(allocation_id).destination
+        destination = RouteSet.parse(allocation_id).destination
         self.change(now, table_id, destination, interface_id, term=MEDDLED, asked_at=now, lag=lag)
 
     def change(
@@ -119,7 +119,7 @@ class RouteTables:
 
     def _whole(self, allocation_id: str) -> Association | None:
         """Where all routes of an address lead, None while they differ."""
-        place = RouteSet.of(allocation_id)
+        place = RouteSet.parse(allocation_id)
         targets = {self._tables[name].routes.get(place.destination, "") for name in place.tables}
         return _at(allocation_id, targets.pop()) if len(targets) == 1 else None
 
@@ -167,7 +167,7 @@ class RouteTables:
             return 0.0
         return max(
             math.inf if self.is_forbidden(table_id) else self._refused_until.get(table_id, 0.0)
-            for table_id in RouteSet.of(allocation_id).tables
+            for table_id in RouteSet.parse(allocation_id).tables
         )
 
     # What EC2 tells.

@@ -23,9 +23,9 @@ pytestmark = pytest.mark.long
 @pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
 def test_what_is_no_whole_number_is_told_with_its_value(value: str) -> None:
     told = validate_address_tags({"eip-arbiter:private-ip-index": value})
-    assert told.endswith("not a whole number from 0 on")
+    assert told.endswith("not an integer from 0 to 999999")
     assert ascii(value) in told
-    assert "0 is taken" in validate_instance_tags(
+    assert "(using 0)" in validate_instance_tags(
         {"eip-arbiter:priority": value}, ("eni-a",), "eni-a"
     )
 
@@ -34,7 +34,7 @@ def test_an_address_of_a_carrier_does_not_end_the_check_of_all_clusters() -> Non
     tags = [{"Key": TAG_CLUSTER, "Value": "web"}]
     carriers = {"AllocationId": "eipalloc-1", "CarrierIp": "198.51.100.7", "Tags": tags}
     client: Any = SimpleNamespace(describe_addresses=lambda **_: {"Addresses": [carriers]})
-    (address,) = ElasticIpProvider(client).tagged()["web"].addresses
+    (address,) = ElasticIpProvider(client).describe_tagged()["web"].addresses
     assert address.ip == "198.51.100.7"
 
 
@@ -49,15 +49,17 @@ def test_other_tags_are_told_as_well() -> None:
     assert validate_instance_tags({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
     gone = validate_instance_tags({"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a")
     assert gone == (
-        "its tag eip-arbiter:interface is 'eni-gone', none of its interfaces: eni-a is taken"
+        "tag eip-arbiter:interface is 'eni-gone', which is not attached to the instance"
+        " (using eni-a)"
     )
     for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
         assert validate_instance_tags({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
     ture = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
     assert (
-        ture == "its tag eip-arbiter:nofailover is 'ture', neither true nor false: false is taken"
+        ture
+        == "tag eip-arbiter:nofailover is 'ture', which is neither true nor false (using false)"
     )
-    assert "not the name" in validate_address_tags({"eip-arbiter:resource": "a b"})
+    assert "not a valid resource name" in validate_address_tags({"eip-arbiter:resource": "a b"})
 
 
 @pytest.fixture
@@ -101,9 +103,9 @@ class TestAnAddress:
             watched.calm()
             watched.look(1)
         assert cluster.address == before
-        assert f"its tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
+        assert f"tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
         assert [each.detail["kind"] for each in watched.heard.said] == ["tags"], "people are told"
-        assert "not a whole number from 0 on" in ill(watched.local, cluster)
+        assert "not an integer from 0 to 999999" in ill(watched.local, cluster)
         tag(ec2, allocation(cluster), "private-ip-index", "0")
         watched.calm()
         watched.look(1)
@@ -132,7 +134,9 @@ class TestAnAddress:
         self, ec2: Any, cluster: Cluster, local: Local
     ) -> None:
         tag(ec2, allocation(cluster), "private-ip-index", "one")
-        with pytest.raises(ReportRejected, match="private-ip-index is 'one', not a whole number"):
+        with pytest.raises(
+            ReportRejected, match="private-ip-index is 'one', which is not an integer"
+        ):
             local.hear(cluster.claims("n1", lost=()))
 
     def test_that_is_new_beside_a_good_one_waits(
@@ -173,10 +177,10 @@ class TestANode:
         tag(ec2, before.instance_id, "interface", "eni-gone")
         watched.calm()
         watched.look(1)
-        says = f"'eni-gone', none of its interfaces: {before.interface_id} is taken"
+        says = f"'eni-gone', which is not attached to the instance (using {before.interface_id})"
         assert says in str(watched.local.told)
         assert says in node(cluster, "n2").tag_errors
-        fact = "n2 has an invalid tag. Its tag eip-arbiter:interface is"
+        fact = "n2 has an invalid tag. Tag eip-arbiter:interface is"
         assert f"{fact} {says}" in ill(watched.local, cluster)
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.routes import carried
+from eip_arbiter.aws.routes import find_overlay_ips
 from eip_arbiter.decision.models import describe_location
 
 
@@ -19,8 +19,8 @@ def test_an_address_is_in_use_only_while_a_route_works(states: list[str], places
         {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": [{**route, "State": state}]}
         for number, state in enumerate(states)
     ]
-    (found,) = carried(tables)
-    assert found.address().targets_excluding(()) == places
+    (found,) = find_overlay_ips(tables)
+    assert found.to_address().targets_excluding(()) == places
 
 
 def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None:
@@ -31,7 +31,7 @@ def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None
         {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": each}
         for number, each in enumerate(routes)
     ]
-    (found,) = carried(tables)
-    assert found.address().targets_excluding(()) == {"eni-1", "vgw-1"}
-    location = describe_location(found.address().interface_id or "")
+    (found,) = find_overlay_ips(tables)
+    assert found.to_address().targets_excluding(()) == {"eni-1", "vgw-1"}
+    location = describe_location(found.to_address().interface_id or "")
     assert location == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"

@@ -183,7 +183,7 @@ def test_a_stack_that_moves_no_routes_any_more_says_so_and_moves_elastic_ips(
     routing.hear(both(cluster.stands_by("n1")), after_seconds=20)
     routing.hear(both(cluster.claims("n2", lost=())))
     assert cluster.world.holder("eip") == "n2"
-    assert "EnableOverlayIps of this stack is not true" in str(routing.told)
+    assert "EnableOverlayIps is not true in this stack" in str(routing.told)
 
 
 def test_a_role_that_cannot_be_assumed_keeps_no_elastic_ip_from_its_node(
@@ -264,7 +264,7 @@ def test_a_route_that_is_gone_is_not_made_where_the_time_is_over(
     ec2.delete_route(RouteTableId=gone, DestinationCidrBlock=f"{VIP}/32")
     had_time = iter([True])  # for the first call of each table, and not for another one
     monkeypatch.setattr(
-        "eip_arbiter.aws.routes.RouteProvider._has_time", lambda *_: next(had_time, False)
+        "eip_arbiter.aws.routes.RouteProvider._has_time_for_call", lambda *_: next(had_time, False)
     )
     fail_over(routing, overlaid)
     assert overlaid.world.leads_to("eip") == {gone: "", **dict.fromkeys(others, "n2")}

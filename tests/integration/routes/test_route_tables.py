@@ -47,7 +47,7 @@ def interface(cluster: Cluster, node: str) -> str:
 
 def taken(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
     """The cluster's addresses as the arbiter takes them from the tags."""
-    return {found.ip: found for found in routes.tagged(cluster.id)[cluster.id].addresses}
+    return {found.ip: found for found in routes.describe_tagged(cluster.id)[cluster.id].addresses}
 
 
 def tag(ec2: Any, table: str, key: str, value: str) -> None:
@@ -60,15 +60,17 @@ def test_a_route_that_takes_other_packets_as_well_is_never_moved(
 ) -> None:
     tag(ec2, tables(cluster)[0], f"eip-arbiter:route:{destination}", f"{cluster.id} resource=app")
     found = taken(routes, cluster)
-    assert found[destination.partition("/")[0]].tag_errors.startswith("only a /32, a /128")
+    assert found[destination.partition("/")[0]].tag_errors.startswith(
+        "the destination must be a /32"
+    )
     assert found[VIP].tag_errors == ""
 
 
 @pytest.mark.parametrize(
     ("value", "why"),
     [
-        ("{} resource=vip", "its route tables have different tags"),
-        ("{} prio=1", "nobody knows its prio"),
+        ("{} resource=vip", "the route tables have different values"),
+        ("{} prio=1", "unknown option prio"),
     ],
 )
 def test_a_tag_that_cannot_be_taken_is_told(
@@ -87,7 +89,7 @@ def test_a_table_that_lost_its_tag_or_is_anothers_now_is_left_alone(
     first, second, _ = sorted(tables(cluster))
     ec2.delete_tags(Resources=[first], Tags=[{"Key": DECLARED}])
     tag(ec2, second, DECLARED, "another")
-    with pytest.raises(Ec2Error, match=f"{first}, {second} is not tagged") as refused:
+    with pytest.raises(Ec2Error, match=f"is missing .* on {first}, {second}$") as refused:
         routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     assert refused.value.is_definite
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
@@ -126,7 +128,7 @@ def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
         listed("wide", "10.99.0.0/16"),
     )
     found = taken(routes, cluster)
-    assert found[ranges].tag_errors == "10.99.0.0/16 in it is no single address"
+    assert found[ranges].tag_errors == "prefix list entry 10.99.0.0/16 is not a single address"
     assert found[singles].tag_errors == ""
     since = time.monotonic()
     routes.associate(found[singles].allocation_id, interface(cluster, "n2"), "")
@@ -145,19 +147,22 @@ def test_the_doctor_is_told_who_reaches_the_address(
     sentence, fine = said()
     assert fine, sentence
     ec2.delete_tags(Resources=[first], Tags=[{"Key": DECLARED}])
-    assert said() == (f"{first} has a route to {VIP} too, and is not tagged: it stays", False)
+    assert said() == (
+        f"the route to {VIP} in {first} has no route tag and will not be moved",
+        False,
+    )
     ec2.delete_route(RouteTableId=first, DestinationCidrBlock=f"{VIP}/32")
     sentence, fine = said()
     assert first in sentence
     assert fine, "it may be meant so"
     ec2.stop_instances(InstanceIds=[cluster.instance("n1")])
     assert said() == (
-        f"packets to {VIP} get lost by {second}, {third}: the node is stopped or gone",
+        f"the route to {VIP} in {second}, {third} targets a stopped or terminated node",
         False,
     )
     for table in ec2.describe_route_tables(RouteTableIds=[second, third])["RouteTables"]:
         for association in table["Associations"]:
             ec2.disassociate_route_table(AssociationId=association["RouteTableAssociationId"])
     sentence, fine = said()
-    assert sentence == f"no subnet uses {second}, {third}: nobody reaches {VIP} by them"
+    assert sentence == f"{VIP} is unreachable because no subnet uses {second}, {third}"
     assert not fine

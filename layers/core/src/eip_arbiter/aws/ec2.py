@@ -1,4 +1,15 @@
-"""EC2 as the rooms see it: its instances, and its addresses of every kind."""
+"""Read instances and floating IPs from EC2, and move Elastic IPs.
+
+A floating IP is an address that the arbiter keeps on a cluster's active node. There are two kinds,
+and each kind has a provider that makes the EC2 calls:
+
+- An Elastic IP is moved by `ElasticIpProvider`.
+- An overlay IP is a private address that route tables direct to a node. It is moved by
+  `routes.RouteProvider`.
+
+The `Ec2` class combines the providers and finds a cluster's instances by their tags. "Stack" means
+the CloudFormation stack that this code is deployed in.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +59,6 @@ from eip_arbiter.ports import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from botocore.config import Config
     from mypy_boto3_ec2 import EC2Client
     from mypy_boto3_ec2.type_defs import (
@@ -60,45 +69,52 @@ if TYPE_CHECKING:
 
     from eip_arbiter.aws.routes import Ec2ClientFactory
 
+INSTANCES_PER_PAGE = 1000
+"""The page size for DescribeInstances, which is the maximum that EC2 allows."""
+_AWS_OWNER_ID = "amazon"
+"""The `IpOwnerId` of a public IP that EC2 assigned automatically, as opposed to an Elastic IP."""
+
 
 class AddressProvider(FloatingIps, Protocol):
-    """One kind: the calls that move it, and those that only look.
+    """Finds and moves one kind of floating IP.
 
-    Each call raises `MoveFailedError` if EC2 refuses it or does not answer in time.
+    Every method raises `Ec2Error` if EC2 refuses a call or does not respond in time.
     """
 
-    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
-        """By cluster, the addresses that are tagged for it; of one cluster if it is named."""
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """Return the tagged IPs by cluster ID, for one cluster or (with None) for all clusters."""
 
     def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
-        """Who reaches the cluster's addresses, in sentences, each with whether that is fine."""
+        """Return (message, is_ok) pairs that describe which subnets can reach the cluster's IPs."""
 
 
 class Providers(dict[str, AddressProvider]):
-    """The providers that a stack has, by `Address.kind`."""
+    """The providers that are enabled in this stack, keyed by `Address.kind`."""
 
     def __missing__(self, kind: str) -> AddressProvider:
-        """Raise `Ec2Error`, because the state can have an overlay IP that the stack cannot move."""
-        message = "the address is an overlay IP, and EnableOverlayIps of this stack is not true"
+        """Raise `Ec2Error` instead of `KeyError`, so that the caller reports a failed move.
+
+        A cluster's stored state can still contain an overlay IP after overlay IPs were disabled.
+        """
+        message = "the address is an overlay IP, but EnableOverlayIps is not true in this stack"
         raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
 
 
-# Elastic IPs in EC2.
-#
-# Disassociation goes by association id only: an old id cannot remove somebody's new association. An
-# association is one call with AllowReassociation, so the address is never with nobody.
-#
-# EC2 knows an instance with one interface by either id, and asks IAM about the tags of what the
-# call names. By the instance, the interface needs no tag. By the interface, an instance that lost
-# its tag still gets the address. AWS promises neither, so where one is refused the other is tried.
-
-
 class ElasticIpProvider:
-    """Implements `ec2.AddressProvider`; each call ends within `settings.EC2_CALL_MS`."""
+    """The `AddressProvider` for Elastic IPs. A move takes at most `config.EC2_CALL_MS`.
+
+    If an instance has only one network interface, AssociateAddress accepts either the instance ID
+    or the interface ID as its target. IAM checks the tags of the resource that the call names.
+    A call by instance ID therefore works if the interface is untagged, and a call by interface ID
+    works if the instance has lost its tag. AWS guarantees neither behavior, so this class tries
+    the other ID when EC2 denies a call.
+    """
 
     def __init__(self, client: EC2Client, stack: str = "") -> None:
-        self._client, self._stack = client, stack
-        self._refused_at: dict[str, float] = {}
+        self._client = client
+        self._stack = stack
+        # The monotonic time of the last denied call, by instance ID or interface ID.
+        self._denied_at: dict[str, float] = {}
 
     def associate(
         self,
@@ -108,44 +124,67 @@ class ElasticIpProvider:
         instance_id: str = "",
         *,
         allow_reassociation: bool = True,
-        trust_describe: bool = False,  # noqa: ARG002 - one call does all of it
+        trust_describe: bool = False,  # noqa: ARG002 - this provider makes no Describe call here
     ) -> str:
-        """One AssociateAddress, or one by each name; EC2 takes the address off its old place."""
-        call = partial(
-            self._call, allocation_id, private_ip, AllowReassociation=allow_reassociation
+        """Associate the Elastic IP with a node's private IP, and return the association ID.
+
+        With `allow_reassociation`, the same call removes the old association, so the Elastic IP is
+        never left unassociated. `instance_id` is "" if the instance has several interfaces.
+
+        Raises:
+            Ec2Error: EC2 denied the call for every target ID, or a call failed for another reason.
+        """
+        send = partial(
+            self._send_associate, allocation_id, private_ip, AllowReassociation=allow_reassociation
         )
-        again_until, errors = time.monotonic() + EC2_RETRY_WINDOW_SECONDS, list[Ec2Error]()
-        for name in self._names(interface_id, instance_id):
-            if errors and time.monotonic() > again_until:
-                if name in self._refused_at:
+        retry_deadline = time.monotonic() + EC2_RETRY_WINDOW_SECONDS
+        denials: list[Ec2Error] = []
+        for target_id in self._order_targets(interface_id, instance_id):
+            if denials and time.monotonic() > retry_deadline:
+                # There is no time for a second call. Report a denial only if EC2 has denied the
+                # second ID before, because otherwise a later attempt with that ID may succeed.
+                if target_id in self._denied_at:
                     break
-                text = f"no time is left to try by {name} after {errors[0]}"
-                raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
+                message = f"no time is left to retry with {target_id} after {denials[0]}"
+                raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
             try:
-                answer = call(name, call_once if errors else call_with_retry)
+                response = send(target_id, call_once if denials else call_with_retry)
             except Ec2Error as error:
                 if not error.is_denial:
                     raise
-                self._refused_at[name] = time.monotonic()
-                errors.append(error)
+                self._denied_at[target_id] = time.monotonic()
+                denials.append(error)
                 continue
-            self._refused_at.pop(name, None)
-            return str(answer["AssociationId"])
-        raise min(errors, key=lambda error: error.code == UNAUTHORIZED)
+            self._denied_at.pop(target_id, None)
+            return str(response["AssociationId"])
+        # Prefer any error over UnauthorizedOperation, which may only mean that one ID is untagged.
+        raise min(denials, key=lambda error: error.code == UNAUTHORIZED)
 
-    def _names(self, *ids: str) -> list[str]:
-        """The ids in the order to try: the instance first, unless it was refused more recently."""
-        return sorted(filter(None, reversed(ids)), key=lambda i: self._refused_at.get(i, 0.0))
+    def dry_run(
+        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
+    ) -> str | None:
+        """Return the error code with which EC2 would refuse `associate`, or None on success.
 
-    def _call(
-        self, allocation_id: str, private_ip: str, name: str, how: Callable[..., Any], **more: bool
-    ) -> Any:
-        by = {"InstanceId" if name.startswith("i-") else "NetworkInterfaceId": name}
-        place = {"AllocationId": allocation_id, "PrivateIpAddress": private_ip, **by}
-        return how(self._client.associate_address, **place, **more)
+        Like `associate`, this method tries the other target ID if EC2 refuses the first.
+        """
+        send = partial(self._send_associate, allocation_id, private_ip, AllowReassociation=True)
+        codes = []
+        for target_id in self._order_targets(interface_id, instance_id):
+            code: str | None = send(target_id, call_dry_run)
+            if code is None:
+                return None
+            if code == UNAUTHORIZED:
+                self._denied_at[target_id] = time.monotonic()
+            codes.append(code)
+        # Prefer any code over UnauthorizedOperation, which may only mean that one ID is untagged.
+        return min(codes, key=lambda code: code == UNAUTHORIZED)
 
     def disassociate(self, association_id: str) -> None:
-        """One DisassociateAddress; an association that is gone was removed before."""
+        """Remove an association. An association that no longer exists is not an error.
+
+        The call names the association and not the Elastic IP, so that a delayed call cannot remove
+        a newer association.
+        """
         try:
             call_with_retry(self._client.disassociate_address, AssociationId=association_id)
         except Ec2Error as error:
@@ -153,148 +192,64 @@ class ElasticIpProvider:
                 raise
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """One DescribeAddresses, which may lag behind an association."""
+        """Wait `after_ms`, then return the Elastic IP's association, or None if it has none.
+
+        The result may not reflect a recent move, because EC2 is eventually consistent.
+        """
         time.sleep(after_ms / 1000)
-        answer = call_with_retry(self._client.describe_addresses, AllocationIds=[allocation_id])
-        return _association(answer["Addresses"][0])
+        response = call_with_retry(self._client.describe_addresses, AllocationIds=[allocation_id])
+        return _parse_association(response["Addresses"][0])
 
-    def dry_run(
-        self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
-    ) -> str | None:
-        """One AssociateAddress with DryRun, or one by each name."""
-        call, codes = partial(self._call, allocation_id, private_ip, AllowReassociation=True), []
-        for name in self._names(interface_id, instance_id):
-            code: str | None = call(name, call_dry_run)
-            if code is None:
-                return None
-            if code == UNAUTHORIZED:
-                self._refused_at[name] = time.monotonic()
-            codes.append(code)
-        return min(codes, key=lambda code: code == UNAUTHORIZED)
-
-    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
-        """One DescribeAddresses by tag."""
-        wanted = {"Name": "tag-key", "Values": [TAG_CLUSTER]}
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """Return tagged Elastic IPs by cluster ID, for one cluster or (with None) for all."""
+        tag_filter = {"Name": "tag-key", "Values": [TAG_CLUSTER]}
         if cluster_id is not None:
-            wanted = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
-        answer = call_once(self._client.describe_addresses, Filters=[wanted])
-        of_cluster: dict[str, list[AddressTypeDef]] = {}
-        for found in answer["Addresses"]:
-            of_cluster.setdefault(tags_to_dict(found.get("Tags", []))[TAG_CLUSTER], []).append(
-                found
-            )
+            tag_filter = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
+        response = call_once(self._client.describe_addresses, Filters=[tag_filter])
+        by_cluster: dict[str, list[AddressTypeDef]] = {}
+        for elastic_ip in response["Addresses"]:
+            cluster = tags_to_dict(elastic_ip.get("Tags", []))[TAG_CLUSTER]
+            by_cluster.setdefault(cluster, []).append(elastic_ip)
         return {
             cluster: TaggedAddresses(
-                tuple(_address(each, self._stack) for each in found),
-                {each["AllocationId"]: _association(each) for each in found},
+                tuple(_parse_address(ip, self._stack) for ip in elastic_ips),
+                {ip["AllocationId"]: _parse_association(ip) for ip in elastic_ips},
             )
-            for cluster, found in of_cluster.items()
+            for cluster, elastic_ips in by_cluster.items()
         }
 
     def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:  # noqa: ARG002
-        """Nothing: the whole Internet reaches an Elastic IP."""
+        """Return no findings, because an Elastic IP is reachable from the whole internet."""
         return []
 
+    def _order_targets(self, interface_id: str, instance_id: str) -> list[str]:
+        """Return the IDs to try: the instance ID first, unless EC2 denied it more recently."""
+        target_ids = filter(None, (instance_id, interface_id))
+        return sorted(target_ids, key=lambda target_id: self._denied_at.get(target_id, 0.0))
 
-def public_ip(described: Mapping[str, Any]) -> str:
-    """The address that clients use; in a Wavelength Zone it is the carrier's."""
-    return str(described.get("PublicIp") or described.get("CarrierIp", ""))
+    def _send_associate(
+        self,
+        allocation_id: str,
+        private_ip: str,
+        target_id: str,
+        call_ec2: Callable[..., Any],
+        **options: bool,
+    ) -> Any:
+        """Send AssociateAddress for an instance ID or interface ID, and return the result.
 
-
-def _address(found: AddressTypeDef, stack: str) -> Address:
-    tags = tags_to_dict(found.get("Tags", []))
-    tag_it = f"aws ec2 create-tags --resources {found['AllocationId']} --tags"
-    return Address(
-        resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
-        allocation_id=found["AllocationId"],
-        ip=public_ip(found),
-        private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
-        require_address=read_boolean(tags, TAG_REQUIRE_ADDRESS),
-        stack_tag_advice="" if TAG_STACK in tags else f"{tag_it} Key={TAG_STACK},Value={stack}",
-        tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
-        association_id=found.get("AssociationId") or None,
-        interface_id=found.get("NetworkInterfaceId") or None,
-    )
-
-
-def _association(found: AddressTypeDef) -> Association | None:
-    if not found.get("AssociationId"):
-        return None
-    return Association(
-        association_id=found["AssociationId"],
-        interface_id=found.get("NetworkInterfaceId", ""),
-        private_ip=found.get("PrivateIpAddress", ""),
-    )
-
-
-# What EC2 says of instances: which cluster one is tagged for, and the facts that count there.
-
-_AWS = "amazon"
-
-
-def node_of(instance: InstanceTypeDef) -> tuple[str, Node] | None:
-    """The cluster of an instance, "" without the tag, and its facts; None without an interface."""
-    tags = tags_to_dict(instance.get("Tags", []))
-    interfaces = instance.get("NetworkInterfaces", [])
-    # AWS does not say that a terminated instance is described without its interfaces.
-    if not interfaces or instance.get("State", {}).get("Name") == "terminated":
-        return None
-    interface = _interface(interfaces, tags.get(TAG_INTERFACE))
-    given = {each["NetworkInterfaceId"] for each in interfaces}
-    return tags.get(TAG_CLUSTER, ""), Node(
-        instance_id=instance["InstanceId"],
-        interface_id=interface["NetworkInterfaceId"],
-        private_ips=_private_ips(interface),
-        priority=read_integer(tags, TAG_PRIORITY),
-        nofailover=read_boolean(tags, TAG_NOFAILOVER),
-        source_dest_check_off=interface.get("SourceDestCheck") is False,
-        has_multiple_interfaces=len(interfaces) > 1,
-        tag_errors=validate_instance_tags(tags, given, interface["NetworkInterfaceId"]),
-        own_elastic_ips={
-            place["PrivateIpAddress"]: public_ip(place["Association"])
-            for each in interfaces
-            for place in each.get("PrivateIpAddresses", [])
-            # The owner of what a subnet assigns by itself is AWS: EC2 gives and takes that.
-            if place.get("Association", {}).get("IpOwnerId", _AWS) != _AWS
-        },
-    )
-
-
-def _private_ips(interface: InstanceNetworkInterfaceTypeDef) -> tuple[str, ...]:
-    """The interface's private addresses: the primary one, then the others by number.
-
-    EC2 describes them in any order.
-    """
-    found = {place["PrivateIpAddress"] for place in interface.get("PrivateIpAddresses", [])}
-    primary = interface.get("PrivateIpAddress")
-    if primary is None:
-        return ()  # An interface with IPv6 addresses only: no Elastic IP can be there.
-    return (primary, *sorted(found - {primary}, key=IPv4Address))
-
-
-def _interface(
-    interfaces: Sequence[InstanceNetworkInterfaceTypeDef], wanted: str | None
-) -> InstanceNetworkInterfaceTypeDef:
-    """The interface that the instance's tag names, else the primary one."""
-    for interface in interfaces:
-        if interface["NetworkInterfaceId"] == wanted:
-            return interface
-    return min(interfaces, key=_place)
-
-
-def _place(interface: InstanceNetworkInterfaceTypeDef) -> tuple[int, int]:
-    """The network card and the device there: each card may have a device 0."""
-    attached = interface.get("Attachment", {})
-    return attached.get("NetworkCardIndex", 0), attached.get("DeviceIndex", 0)
-
-
-INSTANCES_PER_PAGE = 1000
+        `call_ec2` is `call_once`, `call_with_retry` or `call_dry_run`. `options` are additional
+        request parameters.
+        """
+        id_key = "InstanceId" if target_id.startswith("i-") else "NetworkInterfaceId"
+        request = {"AllocationId": allocation_id, "PrivateIpAddress": private_ip, id_key: target_id}
+        return call_ec2(self._client.associate_address, **request, **options)
 
 
 class Ec2:
-    """Implements `Inventory` and `Ec2Reader`.
+    """Looks up the instances and floating IPs of clusters. Implements `Inventory` and `Ec2Reader`.
 
-    No Describe call is retried, because a later report or check repeats it.
+    This class does not retry failed Describe calls, because the next node report or the next
+    scheduled check repeats them.
 
     Attributes:
         providers: The provider of each kind of floating IP that the stack supports.
@@ -305,75 +260,101 @@ class Ec2:
         self.providers = Providers({ELASTIC_IP: ElasticIpProvider(client, stack)})
 
     def scan_tags(self, cluster_id: str | None = None) -> TagScan:
-        """The tagged addresses of all kinds; of one cluster if it is named.
+        """Return the tagged floating IPs of all kinds, for one cluster or (with None) for all.
 
-        Trouble with one kind must not stop the clusters that have only others.
+        If one provider fails, its error is recorded in the result instead of being raised, so that
+        clusters that use only the other kind of IP are not affected.
 
         Raises:
-            MoveFailedError: EC2 told of none of the kinds.
+            Ec2Error: Every provider failed.
         """
         clusters: dict[str, TaggedAddresses] = {}
-        failed: dict[str, Ec2Error] = {}
+        errors: dict[str, Ec2Error] = {}
         for kind, provider in self.providers.items():
             try:
-                found = provider.tagged(cluster_id)
+                by_cluster = provider.describe_tagged(cluster_id)
             except Ec2Error as error:
-                failed[kind] = error
+                errors[kind] = error
                 continue
-            for cluster, tagged in found.items():
-                before = clusters.get(cluster, TaggedAddresses())
+            for cluster, tagged in by_cluster.items():
+                existing = clusters.get(cluster, TaggedAddresses())
                 clusters[cluster] = TaggedAddresses(
-                    (*before.addresses, *tagged.addresses),
-                    {**before.associations, **tagged.associations},
+                    (*existing.addresses, *tagged.addresses),
+                    {**existing.associations, **tagged.associations},
                 )
-        if len(failed) == len(self.providers):
-            raise next(iter(failed.values()))
-        return TagScan(clusters, {kind: str(error) for kind, error in failed.items()})
+        if len(errors) == len(self.providers):
+            raise next(iter(errors.values()))
+        return TagScan(clusters, {kind: str(error) for kind, error in errors.items()})
+
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
+        """Return the floating IPs of all kinds that are tagged for the cluster.
+
+        Raises:
+            Ec2Error: No IP was found and a provider failed, so the cluster may still have IPs.
+        """
+        scan = self.scan_tags(cluster_id)
+        if not scan.clusters and scan.describe_errors:
+            raise Ec2Error("IncompleteTagScan", "; ".join(scan.describe_errors.values()))
+        return scan.clusters.get(cluster_id, TaggedAddresses()).addresses
 
     def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
-        """Return the reachability findings of all providers."""
-        return [each for p in self.providers.values() for each in p.check_reachability(cluster_id)]
-
-    def find_sibling_interfaces(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
-        """One DescribeInstances. Whoever may only tag cannot change an instance's profile."""
-        tagged = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
-        reservations = call_paginated(
-            self._client.describe_instances, "Reservations", Filters=[tagged]
-        )
-        found = [instance for each in reservations for instance in each["Instances"]]
-        profiles = {i["InstanceId"]: i.get("IamInstanceProfile", {}).get("Arn") for i in found}
-        ours = {profiles[node.instance_id] for node in nodes if node.instance_id in profiles}
-        alike = (i for i in found if profiles[i["InstanceId"]] in ours)
-        return {e["NetworkInterfaceId"] for i in alike for e in i.get("NetworkInterfaces", [])}
+        """Return (message, is_ok) pairs that describe which subnets can reach the cluster's IPs."""
+        findings = []
+        for provider in self.providers.values():
+            findings += provider.check_reachability(cluster_id)
+        return findings
 
     def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
-        """One DescribeInstances."""
+        """Return an instance's cluster ID ("" if it is untagged) and its `Node`.
+
+        Return None if the instance does not exist or is terminated.
+        """
+        # For an instance that is not in this account, EC2 documents two possible responses:
+        # an InvalidInstanceID error, and an empty list of reservations.
         try:
-            answer = call_once(self._client.describe_instances, InstanceIds=[instance_id])
+            response = call_once(self._client.describe_instances, InstanceIds=[instance_id])
         except Ec2Error as error:
             if error.code.startswith("InvalidInstanceID"):
                 return None
             raise
-        # EC2 documents both for an instance that is not the account's: an error, and an empty list.
-        return next((node_of(each["Instances"][0]) for each in answer["Reservations"]), None)
-
-    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
-        """One call for each kind."""
-        found = self.scan_tags(cluster_id)
-        if not found.clusters and found.describe_errors:
-            text = "; ".join(found.describe_errors.values())
-            raise Ec2Error("NotAllTold", text)
-        return found.clusters.get(cluster_id, TaggedAddresses()).addresses
+        reservations = response["Reservations"]
+        return _parse_node(reservations[0]["Instances"][0]) if reservations else None
 
     def describe_tagged_nodes(self) -> dict[str, tuple[str, Node]]:
-        """One DescribeInstances for all clusters of the region, and more if there are many."""
-        call, tagged = self._client.describe_instances, {"Name": "tag-key", "Values": [TAG_CLUSTER]}
-        reservations = call_paginated(
-            call, "Reservations", Filters=[tagged], MaxResults=INSTANCES_PER_PAGE
-        )
-        described = [instance for each in reservations for instance in each["Instances"]]
-        found = {instance["InstanceId"]: node_of(instance) for instance in described}
-        return {instance_id: node for instance_id, node in found.items() if node}
+        """Return (cluster ID, node) by instance ID for all tagged instances in the Region.
+
+        Terminated instances are omitted.
+        """
+        tag_filter = {"Name": "tag-key", "Values": [TAG_CLUSTER]}
+        instances = self._list_instances(Filters=[tag_filter], MaxResults=INSTANCES_PER_PAGE)
+        nodes = {instance["InstanceId"]: _parse_node(instance) for instance in instances}
+        return {instance_id: node for instance_id, node in nodes.items() if node}
+
+    def find_sibling_interfaces(self, cluster_id: str, nodes: Collection[Node]) -> set[str]:
+        """Return the interface IDs of the instances that appear to be in the cluster of `nodes`.
+
+        Such an instance has the cluster's tag and the same IAM instance profile as one of `nodes`.
+        The tag alone is not trusted, because a user who may only edit tags could add the tag to
+        any instance. That user cannot change an instance's profile.
+        """
+        tag_filter = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
+        instances = self._list_instances(Filters=[tag_filter])
+        profiles = {
+            instance["InstanceId"]: instance.get("IamInstanceProfile", {}).get("Arn")
+            for instance in instances
+        }
+        trusted = {profiles[node.instance_id] for node in nodes if node.instance_id in profiles}
+        return {
+            interface["NetworkInterfaceId"]
+            for instance in instances
+            if profiles[instance["InstanceId"]] in trusted
+            for interface in instance.get("NetworkInterfaces", [])
+        }
+
+    def _list_instances(self, **parameters: Any) -> list[InstanceTypeDef]:
+        """Call DescribeInstances, and return the instances from all pages."""
+        reservations = call_paginated(self._client.describe_instances, "Reservations", **parameters)
+        return [instance for reservation in reservations for instance in reservation["Instances"]]
 
 
 def build_ec2(
@@ -382,44 +363,149 @@ def build_ec2(
     for_routes: Ec2ClientFactory | None = None,
     config: Config = EC2_CONFIG,
 ) -> Ec2:
-    """EC2 with the kinds that a stack moves: Elastic IPs, and routes where it may change them.
+    """Build an `Ec2` that supports Elastic IPs, and also overlay IPs if the stack enables them.
 
-    `for_routes` makes the clients for routes, by the settings where it is not given. `config` is
-    that of `ec2`.
+    Args:
+        settings: The stack's settings.
+        ec2: The client for instances and Elastic IPs.
+        for_routes: A function that creates the clients for route tables. By default, those clients
+            assume the role in `settings.routes_role`, if one is set.
+        config: The botocore configuration of `ec2`. Route changes use the same configuration.
     """
     adapter = Ec2(ec2, settings.stack_name)
     if settings.moves_routes:
         # Few stacks use overlay IPs, and every import delays the function's cold start.
         from eip_arbiter.aws import routes  # noqa: PLC0415
 
-        make = for_routes or routes.build_client_factory(settings.routes_role)
+        create_client = for_routes or routes.build_client_factory(settings.routes_role)
         adapter.providers[routes.ROUTE_KIND] = routes.RouteProvider(
-            make(config), make(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name
+            create_client(config), create_client(EC2_ROUTE_READ_CONFIG), stack=settings.stack_name
         )
     return adapter
 
 
-# The Availability Zones of instances, for the dashboard's picture. Nothing is decided by them.
-
-
 class ZoneCache:
-    """Asks once for each instance, since none ever changes its zone."""
+    """Looks up the Availability Zones of instances for the dashboard's cluster diagram.
+
+    Entries never expire, because an instance cannot change its zone. Failover does not use zones.
+    """
 
     def __init__(self, client: EC2Client) -> None:
         self._client = client
-        self._known: dict[str, str] = {}
+        self._zones: dict[str, str] = {}
 
     def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
-        """One DescribeInstances, and none once all are known. Without an answer: what is known."""
-        if unknown := [each for each in instance_ids if each not in self._known]:
-            # As a filter, an instance that is gone is no error.
-            wanted = [{"Name": "instance-id", "Values": unknown}]
+        """Look up any uncached instances, and return all cached zones by instance ID.
+
+        If the EC2 call fails, the uncached instances are missing from the result.
+        """
+        if uncached := [instance for instance in instance_ids if instance not in self._zones]:
+            # Unlike the InstanceIds parameter, a filter does not fail on a nonexistent instance.
+            id_filter = {"Name": "instance-id", "Values": uncached}
             try:
-                answer = call_once(self._client.describe_instances, Filters=wanted)
+                response = call_once(self._client.describe_instances, Filters=[id_filter])
             except Ec2Error:
-                return self._known
-            for reservation in answer["Reservations"]:
+                return self._zones
+            for reservation in response["Reservations"]:
                 for instance in reservation["Instances"]:
-                    zone = instance["Placement"]["AvailabilityZone"]
-                    self._known[instance["InstanceId"]] = zone
-        return self._known
+                    self._zones[instance["InstanceId"]] = instance["Placement"]["AvailabilityZone"]
+        return self._zones
+
+
+# Parsing of EC2 responses.
+
+
+def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> Address:
+    """Convert a DescribeAddresses entry to an `Address`, and validate its tags for `stack`."""
+    tags = tags_to_dict(elastic_ip.get("Tags", []))
+    command = f"aws ec2 create-tags --resources {elastic_ip['AllocationId']} --tags"
+    return Address(
+        resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
+        allocation_id=elastic_ip["AllocationId"],
+        ip=_get_public_ip(elastic_ip),
+        private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
+        require_address=read_boolean(tags, TAG_REQUIRE_ADDRESS),
+        stack_tag_advice="" if TAG_STACK in tags else f"{command} Key={TAG_STACK},Value={stack}",
+        tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
+        association_id=elastic_ip.get("AssociationId") or None,
+        interface_id=elastic_ip.get("NetworkInterfaceId") or None,
+    )
+
+
+def _parse_association(elastic_ip: AddressTypeDef) -> Association | None:
+    """Return the association in a DescribeAddresses entry, or None if the IP is unassociated."""
+    if not elastic_ip.get("AssociationId"):
+        return None
+    return Association(
+        association_id=elastic_ip["AssociationId"],
+        interface_id=elastic_ip.get("NetworkInterfaceId", ""),
+        private_ip=elastic_ip.get("PrivateIpAddress", ""),
+    )
+
+
+def _get_public_ip(description: Mapping[str, Any]) -> str:
+    """Return the public IP of an EC2 address or association (in Wavelength, the carrier IP)."""
+    return str(description.get("PublicIp") or description.get("CarrierIp", ""))
+
+
+def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
+    """Convert a DescribeInstances entry to its cluster ID ("" if it is untagged) and a `Node`.
+
+    Return None if the instance is terminated or has no network interface.
+    """
+    tags = tags_to_dict(instance.get("Tags", []))
+    interfaces = instance.get("NetworkInterfaces", [])
+    # Check the state too, because AWS does not guarantee that a terminated instance is listed
+    # without its interfaces.
+    if not interfaces or instance.get("State", {}).get("Name") == "terminated":
+        return None
+    selected = _select_interface(interfaces, tags.get(TAG_INTERFACE))
+    interface_ids = {interface["NetworkInterfaceId"] for interface in interfaces}
+    return tags.get(TAG_CLUSTER, ""), Node(
+        instance_id=instance["InstanceId"],
+        interface_id=selected["NetworkInterfaceId"],
+        private_ips=_list_private_ips(selected),
+        priority=read_integer(tags, TAG_PRIORITY),
+        nofailover=read_boolean(tags, TAG_NOFAILOVER),
+        source_dest_check_off=selected.get("SourceDestCheck") is False,
+        has_multiple_interfaces=len(interfaces) > 1,
+        tag_errors=validate_instance_tags(tags, interface_ids, selected["NetworkInterfaceId"]),
+        own_elastic_ips={
+            private_ip["PrivateIpAddress"]: _get_public_ip(private_ip["Association"])
+            for interface in interfaces
+            for private_ip in interface.get("PrivateIpAddresses", [])
+            # Skip auto-assigned public IPs, which EC2 itself assigns and releases.
+            if private_ip.get("Association", {}).get("IpOwnerId", _AWS_OWNER_ID) != _AWS_OWNER_ID
+        },
+    )
+
+
+def _list_private_ips(interface: InstanceNetworkInterfaceTypeDef) -> tuple[str, ...]:
+    """Return the interface's primary private IP, followed by the others in numeric order.
+
+    EC2 lists the IPs in no particular order, but `TAG_PRIVATE_IP_INDEX` needs a stable order.
+    """
+    private_ips = {entry["PrivateIpAddress"] for entry in interface.get("PrivateIpAddresses", [])}
+    primary = interface.get("PrivateIpAddress")
+    if primary is None:
+        return ()  # The interface is IPv6-only, so it cannot receive an Elastic IP.
+    return (primary, *sorted(private_ips - {primary}, key=IPv4Address))
+
+
+def _select_interface(
+    interfaces: Sequence[InstanceNetworkInterfaceTypeDef], preferred_id: str | None
+) -> InstanceNetworkInterfaceTypeDef:
+    """Return the interface with `preferred_id`, or the primary interface if there is no match."""
+    for interface in interfaces:
+        if interface["NetworkInterfaceId"] == preferred_id:
+            return interface
+    return min(interfaces, key=_get_attachment_order)
+
+
+def _get_attachment_order(interface: InstanceNetworkInterfaceTypeDef) -> tuple[int, int]:
+    """Return (network card index, device index), a sort key that puts the primary interface first.
+
+    The device index alone is not enough, because each network card can have a device 0.
+    """
+    attachment = interface.get("Attachment", {})
+    return attachment.get("NetworkCardIndex", 0), attachment.get("DeviceIndex", 0)

@@ -1,8 +1,20 @@
-"""Overlay addresses: in each declared route table, a route to the active node's interface.
+"""Find and move overlay IPs by reading and changing VPC route tables.
 
-EC2 changes a route by one call for each table, and has no call for all of them. So a move is done
-once every table was changed, and a table that failed is the only one that the next try calls for.
-A route is changed only where its table's tags declare it for this address.
+An overlay IP is a private address outside the VPC's CIDR range. Clients reach it because route
+tables have a route from that address to the network interface of the cluster's active node. The
+route's destination is a /32, a /128, or a prefix list of such addresses.
+
+Operators declare an overlay IP with a tag on each route table. The tag's key contains the
+destination. Its value contains the cluster ID, followed by the options that an Elastic IP would
+have as separate tags:
+
+    eip-arbiter:route:10.99.0.10/32 = web resource=vip
+
+The arbiter changes only routes that are declared by such a tag. EC2 cannot change several tables in
+one call, so a move makes one call per table and is complete when all of them have succeeded.
+
+`RouteProvider` has the same interface as the provider for Elastic IPs, so it uses their terms:
+an "allocation ID" is a serialized `RouteSet`, and an "association" is the target of the routes.
 """
 
 from __future__ import annotations
@@ -46,78 +58,527 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
     from mypy_boto3_ec2.type_defs import RouteTableTypeDef, RouteTypeDef
 
-# What a route table's tags declare: which addresses its routes are, and whose.
-#
-# One tag for each address: the key names the destination, the value the cluster, and then what an
-# Elastic IP would have as tags of its own: `eip-arbiter:route:10.99.0.10/32` = `web resource=vip`.
-
+ROUTE_KIND = "route"
+"""The `Address.kind` of an overlay IP."""
 TAG_ROUTES = "eip-arbiter:routes"
-"""On each table whose routes the arbiter may change, whatever its value: a policy cannot ask for
-the keys below, which name the destinations."""
+"""The tag that permits the arbiter to change a table's routes. Its value is ignored.
+
+The IAM policy needs this fixed key, because it cannot match keys that contain a destination.
+"""
 ROUTE_TAG_PREFIX = "eip-arbiter:route:"
-_OPTIONS = (TAG_RESOURCE, TAG_REQUIRE_ADDRESS, TAG_STACK)
+"""The start of the tag key that declares an overlay IP. The route's destination follows."""
+MAX_PARALLEL_CALLS = 50
+"""The most tables to change in parallel, which is the burst of calls that EC2 allows an account."""
+MISSING_ROUTE_CODES = ("InvalidParameterValue", "InvalidRoute.NotFound")
+"""The error codes of ReplaceRoute for a missing route. The first code also has other causes."""
+
+_OPTION_KEYS = (TAG_RESOURCE, TAG_REQUIRE_ADDRESS, TAG_STACK)
+"""The Elastic IP tags that are also valid as options in a route tag."""
+_DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
+"""The fields in which EC2 can return a route's destination."""
+_STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
+"""Short timeouts and no retries, so that a move does not wait for an unresponsive STS.
+
+A failed refresh is harmless, because botocore refreshes credentials long before they expire.
+"""
+_PROFILE_TEMPLATE = """\
+[profile routes]
+role_arn = {role_arn}
+role_session_name = eip-arbiter
+credential_source = Environment
+sts_regional_endpoints = regional
+"""
+"""An AWS config file with a profile that assumes a role with the Lambda function's credentials."""
+
+Ec2ClientFactory = Callable[[Config], "EC2Client"]
+"""A function that creates an EC2 client with the given botocore configuration."""
 
 
 @dataclass(frozen=True, slots=True)
 class RouteTag:
-    """What one table says of one destination; `options` are by the keys of an address's tags."""
+    """The parsed value of a route table tag that declares an overlay IP.
+
+    Attributes:
+        cluster: The ID of the cluster that the overlay IP belongs to.
+        options: The options, keyed like the tags of an Elastic IP. For example, `resource=vip`
+            is stored as `{"eip-arbiter:resource": "vip"}`.
+    """
 
     cluster: str
     options: Mapping[str, str] = field(default_factory=dict)
 
+    @classmethod
+    def parse(cls, value: str) -> RouteTag:
+        """Parse a tag value of the form `CLUSTER [NAME=VALUE ...]`."""
+        cluster, *options = value.split()
+        pairs = (option.partition("=") for option in options)
+        return cls(cluster, {f"eip-arbiter:{name}": setting for name, _, setting in pairs})
+
     @property
     def resource(self) -> str:
-        """Pacemaker's resource."""
+        """Return the name of the overlay IP's Pacemaker resource."""
         return self.options.get(TAG_RESOURCE) or DEFAULT_RESOURCE
 
     @property
     def require_address(self) -> bool:
-        """Whether the service must wait until the routes lead to its node."""
+        """Return True if the service must wait to start until the routes point to its node."""
         return read_boolean(self.options, TAG_REQUIRE_ADDRESS)
 
-    def wrong_of(self, destination: str) -> str:
-        """Which of it cannot be taken; "" for nothing. Nothing can be taken instead."""
-        unknown = [key for key in self.options if key not in _OPTIONS]
-        found = [
-            "" if _is_single(destination) else "only a /32, a /128 or a prefix list is moved",
-            f"nobody knows its {unknown[0].rpartition(':')[2]}" if unknown else "",
-            validate_address_tags(self.options),
-        ]
-        return "; ".join(text for text in found if text)
+    def validate(self, destination: str) -> str:
+        """Describe the errors in the tag's destination and options, or return "" if there are none.
+
+        No defaults replace invalid values, because the arbiter does not apply an invalid tag.
+        """
+        errors = []
+        if not _is_movable_destination(destination):
+            errors.append("the destination must be a /32, a /128 or a prefix list")
+        if unknown := [key for key in self.options if key not in _OPTION_KEYS]:
+            errors.append(f"the route tag has the unknown option {unknown[0].rpartition(':')[2]}")
+        errors.append(validate_address_tags(self.options))
+        return "; ".join(filter(None, errors))
 
 
-def declared(table: RouteTableTypeDef) -> dict[str, RouteTag]:
-    """By destination, what a table's tags say; a value without a cluster declares nothing."""
-    tags = tags_to_dict(table.get("Tags", []))
+@dataclass(frozen=True, slots=True)
+class RouteSet:
+    """The routes that make up one overlay IP.
+
+    The string form, such as `rtb-1,rtb-2:10.99.0.10/32=web`, is the overlay IP's allocation ID.
+
+    Attributes:
+        tables: The IDs of the route tables that declare the overlay IP.
+        destination: The routes' destination, which is a CIDR block or a prefix list ID.
+        cluster: The ID of the cluster that the overlay IP belongs to.
+    """
+
+    tables: tuple[str, ...]
+    destination: str
+    cluster: str
+
+    @classmethod
+    def parse(cls, allocation_id: str) -> RouteSet:
+        """Parse an allocation ID of the form `TABLE,TABLE:DESTINATION=CLUSTER`."""
+        tables, _, remainder = allocation_id.partition(":")
+        destination, _, cluster = remainder.partition("=")
+        return cls(tuple(tables.split(",")), destination, cluster)
+
+    def __str__(self) -> str:
+        return f"{','.join(self.tables)}:{self.destination}={self.cluster}"
+
+    @property
+    def destination_parameter(self) -> dict[str, str]:
+        """Return the destination as a request parameter for ReplaceRoute or CreateRoute."""
+        if self.destination.startswith("pl-"):
+            return {"DestinationPrefixListId": self.destination}
+        if ":" in self.destination:
+            return {"DestinationIpv6CidrBlock": self.destination}
+        return {"DestinationCidrBlock": self.destination}
+
+    def build_request(self, table_id: str, interface_id: str) -> dict[str, str]:
+        """Return the parameters that point one table's route to the network interface."""
+        destination = self.destination_parameter
+        return {"RouteTableId": table_id, "NetworkInterfaceId": interface_id, **destination}
+
+
+@dataclass(frozen=True, slots=True)
+class OverlayIp:
+    """An overlay IP together with EC2's current description of its route tables.
+
+    Attributes:
+        routes: The overlay IP's table IDs, destination and cluster.
+        tables: The DescribeRouteTables entries of the tables that declare the overlay IP.
+        tags: The tag that declares the overlay IP in each table, in the order of `tables`.
+    """
+
+    routes: RouteSet
+    tables: tuple[RouteTableTypeDef, ...]
+    tags: tuple[RouteTag, ...]
+
+    def validate(self) -> str:
+        """Describe why the overlay IP's declaration is invalid, or return "" if it is valid."""
+        destination = self.routes.destination
+        if any(tag != self.tags[0] for tag in self.tags):
+            return f"the route tables have different values for tag {ROUTE_TAG_PREFIX}{destination}"
+        tag_errors = self.tags[0].validate(destination)
+        return tag_errors or _validate_outside_vpc(destination, self.tables[0])
+
+    def to_address(self, prefix_list_error: str = "", stack: str = "") -> Address:
+        """Convert the overlay IP to the `Address` record that the arbiter uses for any floating IP.
+
+        Args:
+            prefix_list_error: Why the destination's prefix list is invalid, or "".
+            stack: The name of this CloudFormation stack, to compare with the tag's `stack` option.
+        """
+        tag = self.tags[0]
+        association = _build_association(self.routes, self.tables)
+        if all(_is_blackhole(table, self.routes) for table in self.tables):
+            # A route still names the interface of a terminated node. Ignore that interface,
+            # because otherwise the IP would appear to be in use outside the cluster.
+            association = None
+        error = self.validate() or prefix_list_error or validate_stack_tag(tag.options, stack)
+        advice = f"add stack={stack} to the route tag of each route table"
+        return Address(
+            resource=tag.resource,
+            allocation_id=str(self.routes),
+            ip=self.routes.destination.partition("/")[0],
+            kind=ROUTE_KIND,
+            private_ip_index=None,
+            require_address=tag.require_address,
+            tag_errors=error,
+            stack_tag_advice="" if TAG_STACK in tag.options else advice,
+            association_id=association.association_id if association else None,
+            interface_id=association.interface_id if association else None,
+        )
+
+    def check_reachability(self, vpc_tables: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
+        """Return a message about which subnets can reach the IP, and True if nothing is wrong.
+
+        `vpc_tables` are all route tables of the IP's VPC, including the untagged tables.
+        """
+        ip = self.routes.destination.partition("/")[0]
+        in_use = {table["RouteTableId"] for table in vpc_tables if table.get("Associations")}
+        tagged = set(self.routes.tables)
+        if not in_use & tagged:
+            return f"{ip} is unreachable because no subnet uses {', '.join(sorted(tagged))}", False
+        if blackholes := ", ".join(
+            table["RouteTableId"] for table in self.tables if _is_blackhole(table, self.routes)
+        ):
+            return f"the route to {ip} in {blackholes} targets a stopped or terminated node", False
+        if unmanaged := ", ".join(
+            table["RouteTableId"]
+            for table in vpc_tables
+            if table["RouteTableId"] not in tagged and _find_route(table, self.routes.destination)
+        ):
+            return f"the route to {ip} in {unmanaged} has no route tag and will not be moved", False
+        # This is not an error, because the operator may have excluded these subnets on purpose.
+        if untagged := ", ".join(sorted(in_use - tagged)):
+            return f"subnets that use {untagged} (not tagged for {ip}) cannot reach that IP", True
+        return f"all subnets of the VPC can reach {ip}", True
+
+
+class RouteProvider:
+    """The `ec2.AddressProvider` for overlay IPs. A move takes at most `config.EC2_CALL_MS`."""
+
+    def __init__(
+        self,
+        client: EC2Client,
+        read_client: EC2Client,
+        *,
+        stack: str = "",
+        monotonic: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], None] = time.sleep,
+        new_pool: Callable[[int], Executor] = ThreadPoolExecutor,
+    ) -> None:
+        """Initialize the provider.
+
+        Args:
+            client: The client for route changes and tag scans.
+            read_client: The client that reads route tables during a move. It has the short timeouts
+                of `clients.EC2_ROUTE_READ_CONFIG`, so that a slow read barely delays the move.
+            stack: The name of this CloudFormation stack.
+            monotonic: The clock. The simulation tests replace this argument and the next two to
+                run in virtual time.
+            sleep: A function that waits for a number of seconds.
+            new_pool: A function that creates an executor with a number of workers.
+        """
+        self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
+        self._client, self._read_client, self._stack = client, read_client, stack
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,  # noqa: ARG002 - a route targets an interface, not a private IP
+        instance_id: str = "",  # noqa: ARG002 - a route change needs no permission on the instance
+        *,
+        allow_reassociation: bool = True,  # noqa: ARG002 - a route always has a previous target
+        trust_describe: bool = False,
+    ) -> str:
+        """Point the overlay IP's route in every table to the interface; return an association ID.
+
+        The move is complete once EC2 has accepted the change for each table. This method does not
+        wait for DescribeRouteTables to show the changes, because its results can be stale. For the
+        same reason, a table that already appears to be correct is changed anyway, unless the caller
+        sets `trust_describe`.
+
+        Raises:
+            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. In
+                the last case, the message lists the failed tables, and the others have moved.
+        """
+        routes = RouteSet.parse(allocation_id)
+        deadline = self._monotonic() + EC2_CALL_MS / 1000
+        try:
+            outdated_ids = self._find_outdated_tables(routes, interface_id)
+            table_ids = outdated_ids if trust_describe else routes.tables
+            may_create = True
+        except Ec2Error as error:
+            if error.is_permanent:
+                raise Ec2Error(ROUTES_NOT_CHANGED, str(error), FailureKind.REJECTED) from error
+            # The tables could not be read, so their tags are unverified. Replacing a route again
+            # is harmless, but creating a route that is no longer declared is not.
+            table_ids = routes.tables
+            may_create = False
+        if table_ids:
+            self._update_tables(routes, table_ids, interface_id, deadline, may_create)
+        return f"{allocation_id}@{interface_id}"
+
+    def disassociate(self, association_id: str) -> None:
+        """Do nothing, because a move replaces each route in one call and never deletes a route."""
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        """Wait `after_ms`, then return the target of the IP's routes, or None if it has no routes.
+
+        The result may not reflect a recent move, because EC2 is eventually consistent.
+        """
+        self._sleep(after_ms / 1000)
+        routes = RouteSet.parse(allocation_id)
+        return _build_association(routes, self._read_tables(routes))
+
+    def dry_run(self, allocation_id: str, interface_id: str, *_unused: str) -> str | None:
+        """Make a ReplaceRoute dry run for each table in parallel.
+
+        Returns:
+            "CODE (TABLE)" for the first table for which EC2 would refuse the change, or None if EC2
+            would accept all changes. A refusal is returned even if another dry run got no response.
+
+        Raises:
+            Ec2Error: No dry run was refused, but at least one was throttled or got no response.
+        """
+        routes = RouteSet.parse(allocation_id)
+        inconclusive: list[Ec2Error] = []
+
+        def check_table(table_id: str) -> str | None:
+            """Return EC2's refusal for one table, or None if there was no refusal."""
+            request = routes.build_request(table_id, interface_id)
+            try:
+                code = call_dry_run(self._client.replace_route, **request)
+            except Ec2Error as error:
+                inconclusive.append(error)
+                return None
+            return code and f"{code} ({table_id})"
+
+        with self._new_pool(min(len(routes.tables), MAX_PARALLEL_CALLS)) as pool:
+            refusals = [refusal for refusal in pool.map(check_table, routes.tables) if refusal]
+        if inconclusive and not refusals:
+            raise inconclusive[0]
+        return refusals[0] if refusals else None
+
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """Return declared overlay IPs by cluster ID, for one cluster or (with None) for all."""
+        clusters: dict[str, TaggedAddresses] = {}
+        for overlay in self._list_overlay_ips(cluster_id):
+            routes = overlay.routes
+            prefix_list_error = self._validate_prefix_list(routes.destination)
+            existing = clusters.get(routes.cluster, TaggedAddresses())
+            clusters[routes.cluster] = TaggedAddresses(
+                (*existing.addresses, overlay.to_address(prefix_list_error, self._stack)),
+                {**existing.associations, str(routes): _build_association(routes, overlay.tables)},
+            )
+        return clusters
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
+        """Return a (message, is_ok) pair for each overlay IP about which subnets can reach it."""
+        overlay_ips = self._list_overlay_ips(cluster_id)
+        vpc_ids = {ip.tables[0]["VpcId"] for ip in overlay_ips}
+        vpc_tables = {vpc: _describe_tables(self._client, "vpc-id", vpc) for vpc in vpc_ids}
+        return [ip.check_reachability(vpc_tables[ip.tables[0]["VpcId"]]) for ip in overlay_ips]
+
+    def _list_overlay_ips(self, cluster_id: str | None) -> list[OverlayIp]:
+        """Read the tagged tables; return the overlay IPs of one cluster or (with None) of all."""
+        tables = _describe_tables(self._client, "tag-key", TAG_ROUTES)
+        return [ip for ip in find_overlay_ips(tables) if cluster_id in (None, ip.routes.cluster)]
+
+    def _read_tables(self, routes: RouteSet) -> list[RouteTableTypeDef]:
+        """Read an overlay IP's route tables from EC2 with a short timeout."""
+        return _describe_tables(self._read_client, "route-table-id", *routes.tables)
+
+    def _validate_prefix_list(self, destination: str) -> str:
+        """Describe why a prefix list is invalid. Return "" for a valid list or for a CIDR block.
+
+        Raises:
+            Ec2Error: Reading the list failed with a temporary error.
+        """
+        if not destination.startswith("pl-"):
+            return ""
+        try:
+            get_entries = self._client.get_managed_prefix_list_entries
+            response = call_once(get_entries, PrefixListId=destination)
+        except Ec2Error as error:
+            if not error.is_permanent:
+                raise
+            return f"the prefix list cannot be read: {error.code}"
+        for entry in response["Entries"]:
+            if not _is_movable_destination(entry["Cidr"]):
+                return f"prefix list entry {entry['Cidr']} is not a single address"
+        return ""
+
+    def _find_outdated_tables(self, routes: RouteSet, interface_id: str) -> tuple[str, ...]:
+        """Return the IDs of the tables whose route is missing or does not target the interface.
+
+        Raises:
+            Ec2Error: A table no longer declares the overlay IP, or the tables could not be read.
+        """
+        tables = {table["RouteTableId"]: table for table in self._read_tables(routes)}
+        if undeclared := ", ".join(
+            table_id
+            for table_id in routes.tables
+            if table_id not in tables or not _is_declared(tables[table_id], routes, self._stack)
+        ):
+            tag = f"{ROUTE_TAG_PREFIX}{routes.destination}={routes.cluster}"
+            message = f"tag {tag} is missing or names another stack on {undeclared}"
+            raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
+        targets = _get_targets(tables.values(), routes.destination)
+        return tuple(table_id for table_id in routes.tables if targets[table_id] != interface_id)
+
+    def _update_tables(
+        self,
+        routes: RouteSet,
+        table_ids: Collection[str],
+        interface_id: str,
+        deadline: float,
+        may_create: bool,
+    ) -> None:
+        """Run `_update_route` for the given tables in parallel.
+
+        Raises:
+            Ec2Error: Too little time is left before `deadline`, or at least one update failed.
+        """
+        if not self._has_time_for_call(deadline):
+            # A stalled invocation must not change routes late, because another invocation may
+            # have taken over the move. The same check precedes the move of an Elastic IP.
+            message = "no time is left to change the routes after reading the route tables"
+            raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
+
+        def update(table_id: str) -> Ec2Error | None:
+            return self._update_route(routes, table_id, interface_id, deadline, may_create)
+
+        with self._new_pool(min(len(table_ids), MAX_PARALLEL_CALLS)) as pool:
+            results = zip(table_ids, pool.map(update, table_ids), strict=True)
+            errors = {table_id: error for table_id, error in results if error}
+        if errors:
+            raise _combine_errors(routes, errors)
+
+    def _update_route(
+        self, routes: RouteSet, table_id: str, interface_id: str, deadline: float, may_create: bool
+    ) -> Ec2Error | None:
+        """Point one table's route to the interface. Return the error, or None on success.
+
+        A missing route is created if `may_create` is True and a second call can finish before
+        `deadline`, which is a monotonic time in seconds.
+        """
+        request = routes.build_request(table_id, interface_id)
+        try:
+            call_once(self._client.replace_route, **request)
+        except Ec2Error as error:
+            is_missing = error.code in MISSING_ROUTE_CODES
+            if not (is_missing and may_create and self._has_time_for_call(deadline)):
+                return error
+            try:
+                call_once(self._client.create_route, **request)
+            except Ec2Error as create_error:
+                return create_error
+        return None
+
+    def _has_time_for_call(self, deadline: float) -> bool:
+        """Return True if an EC2 call that starts now would finish or time out by `deadline`."""
+        return self._monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= deadline
+
+
+def build_client_factory(role_arn: str) -> Ec2ClientFactory:
+    """Return a function that creates EC2 clients for route tables.
+
+    In a shared VPC, the tables belong to another account, so the clients assume `role_arn`. If
+    `role_arn` is "", they use the Lambda function's own credentials.
+    """
+    if not role_arn:
+        return lambda config: boto3.client("ec2", config=config)
+    # botocore assumes a role and refreshes its credentials automatically if the role is configured
+    # in a profile, and it reads profiles from a file.
+    path = Path(tempfile.gettempdir(), "eip-arbiter-routes.ini")
+    path.write_text(_PROFILE_TEMPLATE.format(role_arn=role_arn))
+    session = Session(profile="routes")
+    session.set_config_variable("config_file", str(path))
+    session.set_default_client_config(_STS_CONFIG)
+    return lambda config: boto3.Session(botocore_session=session).client("ec2", config=config)
+
+
+def _describe_tables(client: EC2Client, filter_name: str, *values: str) -> list[RouteTableTypeDef]:
+    """Return the route tables that match a DescribeRouteTables filter.
+
+    Raises:
+        Ec2Error: EC2 refused the call or did not respond in time.
+    """
+    filters = [{"Name": filter_name, "Values": list(values)}]
+    return call_paginated(client.describe_route_tables, "RouteTables", Filters=filters)
+
+
+def _combine_errors(routes: RouteSet, errors: Mapping[str, Ec2Error]) -> Ec2Error:
+    """Combine the errors of a move, which are keyed by table ID, into one error.
+
+    A denial (`FailureKind.DENIED`) means that a move to another node may succeed. The
+    result is a denial only if every table failed and the first error is about the node's network
+    interface. Any other refusal concerns the tables or permissions, so it applies to every node.
+    """
+    first = next(iter(errors.values()))
+    is_node_specific = len(errors) == len(routes.tables) and "NetworkInterface" in first.code
+    kind = FailureKind.REJECTED if first.is_denial and not is_node_specific else first.kind
+    if not all(error.is_definite for error in errors.values()):
+        kind = FailureKind.UNKNOWN  # A call without a definite response may still take effect.
+    keeps_code = is_node_specific or first.kind is FailureKind.THROTTLED
+    message = f"could not change {', '.join(errors)} (of {len(routes.tables)} tables): {first}"
+    return Ec2Error(first.code if keeps_code else ROUTES_NOT_CHANGED, message, kind)
+
+
+# Parsing and validation of route tags.
+
+
+def find_overlay_ips(tables: Iterable[RouteTableTypeDef]) -> Iterator[OverlayIp]:
+    """Yield the overlay IPs that the tables' tags declare.
+
+    Tables share an overlay IP if they are in the same VPC and declare the same destination for the
+    same cluster.
+    """
+    groups: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, RouteTag]]] = {}
+    for table in sorted(tables, key=lambda table: table["RouteTableId"]):
+        for destination, tag in parse_route_tags(table).items():
+            key = tag.cluster, table.get("VpcId", ""), destination
+            groups.setdefault(key, []).append((table, tag))
+    for (cluster, _, destination), declarations in sorted(groups.items()):
+        group_tables, group_tags = zip(*declarations, strict=True)
+        table_ids = tuple(table["RouteTableId"] for table in group_tables)
+        yield OverlayIp(RouteSet(table_ids, destination, cluster), group_tables, group_tags)
+
+
+def parse_route_tags(table: RouteTableTypeDef) -> dict[str, RouteTag]:
+    """Return a table's route tags by destination. Tags with a blank value are ignored."""
     return {
-        _canonical(key.removeprefix(ROUTE_TAG_PREFIX)): _read(value)
-        for key, value in tags.items()
-        if key.startswith(ROUTE_TAG_PREFIX) and value.split()
+        _normalize_destination(key.removeprefix(ROUTE_TAG_PREFIX)): RouteTag.parse(value)
+        for key, value in tags_to_dict(table.get("Tags", [])).items()
+        if key.startswith(ROUTE_TAG_PREFIX) and value.strip()
     }
 
 
-def _read(value: str) -> RouteTag:
-    cluster, *options = value.split()
-    pairs = (option.partition("=") for option in options)
-    return RouteTag(cluster, {f"eip-arbiter:{name}": said for name, _, said in pairs})
+def _is_declared(table: RouteTableTypeDef, routes: RouteSet, stack: str) -> bool:
+    """Return True if the table is tagged for this overlay IP and cluster, and no other stack."""
+    tag = parse_route_tags(table).get(routes.destination)
+    if tag is None:
+        return False
+    return tag.cluster == routes.cluster and not validate_stack_tag(tag.options, stack)
 
 
-def _canonical(destination: str) -> str:
-    """As EC2 writes it."""
+def _normalize_destination(destination: str) -> str:
+    """Return a CIDR block in the canonical form that EC2 uses, and any other text unchanged."""
     try:
         return str(ip_network(destination))
     except ValueError:
         return destination
 
 
-def wrong_entries(entries: Iterable[str]) -> str:
-    """Why a prefix list with these entries cannot be moved, "" if it can."""
-    ranges = [entry for entry in entries if not _is_single(entry)]
-    return f"{ranges[0]} in it is no single address" if ranges else ""
+def _is_movable_destination(destination: str) -> bool:
+    """Return True if the destination is a single address or a prefix list.
 
-
-def _is_single(destination: str) -> bool:
-    """Whether a route to it takes nobody else's packets; of a prefix list its own entries tell."""
+    Moving a route for a wider range would also redirect traffic that is meant for other hosts.
+    The entries of a prefix list are validated separately.
+    """
     if destination.startswith("pl-"):
         return True
     try:
@@ -127,415 +588,63 @@ def _is_single(destination: str) -> bool:
     return network.prefixlen == network.max_prefixlen
 
 
-# What route tables say of overlay addresses: which there are, where each is, who reaches it.
+def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
+    """Return an error message if the destination is inside the VPC's CIDR range, and "" otherwise.
 
-ROUTE_KIND = "route"
-_DESTINATIONS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
-
-
-@dataclass(frozen=True, slots=True)
-class RouteSet:
-    """Which routes an address is, and whose: its id says it, `rtb-1,rtb-2:10.99.0.10/32=web`."""
-
-    tables: tuple[str, ...]
-    destination: str
-    cluster: str
-
-    @classmethod
-    def of(cls, allocation_id: str) -> RouteSet:
-        """The routes that an id names."""
-        tables, _, declared_as = allocation_id.partition(":")
-        destination, _, cluster = declared_as.partition("=")
-        return cls(tuple(tables.split(",")), destination, cluster)
-
-    def __str__(self) -> str:
-        return f"{','.join(self.tables)}:{self.destination}={self.cluster}"
-
-    @property
-    def parameter(self) -> dict[str, str]:
-        """How EC2's calls name the destination."""
-        if self.destination.startswith("pl-"):
-            return {"DestinationPrefixListId": self.destination}
-        if ":" in self.destination:
-            return {"DestinationIpv6CidrBlock": self.destination}
-        return {"DestinationCidrBlock": self.destination}
-
-
-@dataclass(frozen=True, slots=True)
-class OverlayIp:
-    """An address and the tables that carry it, each with what its tag says of it."""
-
-    place: RouteSet
-    tables: tuple[RouteTableTypeDef, ...]
-    said: tuple[RouteTag, ...]
-
-    @property
-    def wrong(self) -> str:
-        """Why it cannot be taken as it is declared; "" if it can."""
-        destination = self.place.destination
-        if any(other != self.said[0] for other in self.said):
-            return f"its route tables have different tags {ROUTE_TAG_PREFIX}{destination}"
-        return self.said[0].wrong_of(destination) or _in_range(destination, self.tables[0])
-
-    def address(self, wrong: str = "", stack: str = "") -> Address:
-        """As the arbiter takes it; `wrong` is what else is known to be."""
-        association, said = where(self.place, self.tables), self.said[0]
-        if all(_is_dead(table, self.place) for table in self.tables):
-            association = None  # A terminated node's interface would look like somebody else's.
-        return Address(
-            resource=said.resource,
-            allocation_id=str(self.place),
-            ip=self.place.destination.partition("/")[0],
-            kind=ROUTE_KIND,
-            private_ip_index=None,
-            require_address=said.require_address,
-            tag_errors=self.wrong or wrong or validate_stack_tag(said.options, stack),
-            stack_tag_advice=""
-            if TAG_STACK in said.options
-            else f"add stack={stack} to each table's tag",
-            association_id=association.association_id if association else None,
-            interface_id=association.interface_id if association else None,
-        )
-
-
-def carried(tables: Iterable[RouteTableTypeDef]) -> Iterator[OverlayIp]:
-    """The addresses that these tables carry. One address belongs to one VPC."""
-    found: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, RouteTag]]] = {}
-    for table in sorted(tables, key=lambda table: table["RouteTableId"]):
-        for destination, said in declared(table).items():
-            key = said.cluster, table.get("VpcId", ""), destination
-            found.setdefault(key, []).append((table, said))
-    for (cluster, _, destination), carrying in sorted(found.items()):
-        place = RouteSet(
-            tuple(table["RouteTableId"] for table, _ in carrying), destination, cluster
-        )
-        yield OverlayIp(place, *zip(*carrying, strict=True))
-
-
-def where(place: RouteSet, tables: Collection[RouteTableTypeDef]) -> Association | None:
-    """Where an address is: at the interface that every table leads to.
-
-    Where they differ it is nowhere as a whole; then `interface_id` is a composite ID.
+    EC2 does not accept a route to a single address in that range. The table's local routes show
+    which ranges the VPC has.
     """
-    targets = {table["RouteTableId"]: target(table, place.destination) for table in tables}
-    if not any(targets.values()):
-        return None
-    interface_id = build_location_id(targets)
-    return Association(f"{place}@{interface_id}", interface_id, "")
-
-
-def target(table: RouteTableTypeDef, destination: str) -> str:
-    """The interface that a table's route leads to, "" without a route."""
-    route = _route(table, destination)
-    if route is None:
-        return ""
-    return route.get("NetworkInterfaceId") or route.get("GatewayId") or "another-target"
-
-
-def reach(address: OverlayIp, of_vpc: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
-    """Whose packets find the address, and whether that is fine.
-
-    `of_vpc` are all tables of its VPC, tagged or not.
-    """
-    it = address.place.destination.partition("/")[0]
-    used = {t["RouteTableId"] for t in of_vpc if t.get("Associations")}
-    carrying = set(address.place.tables)
-    if not used & carrying:
-        return f"no subnet uses {', '.join(sorted(carrying))}: nobody reaches {it} by them", False
-    if dead := [t["RouteTableId"] for t in address.tables if _is_dead(t, address.place)]:
-        return f"packets to {it} get lost by {', '.join(dead)}: the node is stopped or gone", False
-    stray = [
-        table["RouteTableId"]
-        for table in of_vpc
-        if table["RouteTableId"] not in carrying and _route(table, address.place.destination)
-    ]
-    if stray:
-        return f"{', '.join(stray)} has a route to {it} too, and is not tagged: it stays", False
-    if others := sorted(used - carrying):
-        return f"the subnets of {', '.join(others)}, not tagged for {it}, do not reach it", True
-    return f"all subnets of the VPC reach {it}", True
-
-
-def _route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
-    routes = table.get("Routes", [])
-    return next((route for route in routes if destination in map(route.get, _DESTINATIONS)), None)
-
-
-def _is_dead(table: RouteTableTypeDef, place: RouteSet) -> bool:
-    route = _route(table, place.destination)
-    return route is not None and route.get("State") == "blackhole"
-
-
-def _in_range(destination: str, table: RouteTableTypeDef) -> str:
-    """That the address lies in the VPC's own range, where EC2 has no route to one address."""
     if destination.startswith("pl-"):
         return ""
     ip = ip_address(destination.partition("/")[0])
     for route in table.get("Routes", []):
         block = route.get("DestinationCidrBlock") or route.get("DestinationIpv6CidrBlock")
         if route.get("GatewayId") == "local" and block and ip in ip_network(block):
-            return f"it lies in the VPC's own range {block}, where EC2 takes no route to it"
+            return f"an overlay IP must be outside the VPC's CIDR range {block}"
     return ""
 
 
-SIDE_BY_SIDE = 50
-"""So many tables are changed at once: EC2 takes no more calls at once from an account."""
-NO_ROUTE = ("InvalidParameterValue", "InvalidRoute.NotFound")
-"""EC2's codes where a route that is to be replaced is gone; the first has other reasons as well."""
+# Inspection of routes.
 
 
-class RouteProvider:
-    """Implements `ec2.AddressProvider`; each call ends within `settings.EC2_CALL_MS`.
+def _build_association(routes: RouteSet, tables: Iterable[RouteTableTypeDef]) -> Association | None:
+    """Return the target of an overlay IP's routes, or None if no table has a route for the IP.
 
-    `looks` has the short time-outs of `aws.clients.EC2_GLANCE_CONFIG`. The simulation replaces
-    `monotonic`, `sleep` and `new_pool` to run the calls in virtual time.
+    If all tables have the same target, `interface_id` is that target's ID. Otherwise it lists each
+    table's target (`rtb-1=eni-1,rtb-2=eni-2`), so that it does not match any node's interface.
     """
-
-    def __init__(
-        self,
-        client: EC2Client,
-        looks: EC2Client,
-        *,
-        stack: str = "",
-        monotonic: Callable[[], float] = time.monotonic,
-        sleep: Callable[[float], None] = time.sleep,
-        new_pool: Callable[[int], Executor] = ThreadPoolExecutor,
-    ) -> None:
-        self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
-        self._client, self._looks, self._stack = client, looks, stack
-
-    def associate(
-        self,
-        allocation_id: str,
-        interface_id: str,
-        private_ip: str,  # noqa: ARG002 - a route leads to an interface
-        instance_id: str = "",  # noqa: ARG002 - and needs no permission for it
-        *,
-        allow_reassociation: bool = True,  # noqa: ARG002 - a route is never with nobody
-        trust_describe: bool = False,
-    ) -> str:
-        """Has each table lead to the interface, all side by side.
-
-        It is done once EC2 has answered for each of them. Nothing waits until its descriptions
-        agree, since they are late. For the same reason, a table is skipped only with
-        `trust_describe`.
-
-        Raises:
-            MoveFailedError: names each table that does not lead there; the others do.
-        """
-        place, ends = RouteSet.of(allocation_id), self._monotonic() + EC2_CALL_MS / 1000
-        try:
-            elsewhere = self._elsewhere(place, interface_id)
-            left, make = elsewhere if trust_describe else place.tables, True
-        except Ec2Error as unseen:
-            if unseen.is_permanent:
-                raise Ec2Error(ROUTES_NOT_CHANGED, str(unseen), FailureKind.REJECTED) from unseen
-            # EC2 does not tell. To set a route twice does no harm, but to make one that nobody
-            # declares any more would.
-            left, make = place.tables, False
-        if left:
-            self._change(place, left, interface_id, ends, make)
-        return f"{allocation_id}@{interface_id}"
-
-    def disassociate(self, association_id: str) -> None:
-        """Does nothing: a route is replaced in one call, and never removed."""
-
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """One DescribeRouteTables, which may lag behind a change."""
-        self._sleep(after_ms / 1000)
-        place = RouteSet.of(allocation_id)
-        return where(place, self._seen(place))
-
-    def dry_run(self, allocation_id: str, interface_id: str, *_place: str) -> str | None:
-        """Make one ReplaceRoute dry run for each table, in parallel.
-
-        A refusal for one table is definite even if EC2 does not respond for another.
-        """
-        place = RouteSet.of(allocation_id)
-        inconclusive: list[Ec2Error] = []
-
-        def refusal(table: str) -> str | None:
-            route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
-            try:
-                code = call_dry_run(self._client.replace_route, **route)
-            except Ec2Error as error:
-                inconclusive.append(error)
-                return None
-            return code and f"{code} ({table})"
-
-        with self._new_pool(min(len(place.tables), SIDE_BY_SIDE)) as pool:
-            refusals = [each for each in pool.map(refusal, place.tables) if each]
-        if inconclusive and not refusals:
-            raise inconclusive[0]
-        return next(iter(refusals), None)
-
-    def tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
-        """One DescribeRouteTables, and one call more for each prefix list."""
-        found: dict[str, TaggedAddresses] = {}
-        for each in carried(_described(self._client, "tag-key", TAG_ROUTES)):
-            if cluster_id not in (None, each.place.cluster):
-                continue
-            address = each.address(self._wrong_list(each.place.destination), self._stack)
-            before = found.get(each.place.cluster, TaggedAddresses())
-            places = {**before.associations, str(each.place): where(each.place, each.tables)}
-            found[each.place.cluster] = TaggedAddresses((*before.addresses, address), places)
-        return found
-
-    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
-        """Which subnets reach the cluster's addresses: one DescribeRouteTables for each VPC."""
-        of_cluster = [
-            each
-            for each in carried(_described(self._client, "tag-key", TAG_ROUTES))
-            if each.place.cluster == cluster_id
-        ]
-        vpcs = {table["VpcId"] for each in of_cluster for table in each.tables}
-        tables = {vpc: _described(self._client, "vpc-id", vpc) for vpc in vpcs}
-        return [reach(each, tables[each.tables[0]["VpcId"]]) for each in of_cluster]
-
-    def _seen(self, place: RouteSet) -> list[RouteTableTypeDef]:
-        return _described(self._looks, "route-table-id", *place.tables)
-
-    def _wrong_list(self, destination: str) -> str:
-        """Why a prefix list cannot be moved; "" where it can, and for a single address.
-
-        Raises:
-            MoveFailedError: EC2 did not say what is in it.
-        """
-        if not destination.startswith("pl-"):
-            return ""
-        try:
-            answer = call_once(
-                self._client.get_managed_prefix_list_entries, PrefixListId=destination
-            )
-        except Ec2Error as error:
-            if not error.is_permanent:
-                raise
-            return f"its entries cannot be read: {error.code}"
-        return wrong_entries(entry["Cidr"] for entry in answer["Entries"])
-
-    def _elsewhere(self, place: RouteSet, interface_id: str) -> tuple[str, ...]:
-        """The tables that do not lead to the interface.
-
-        Raises:
-            MoveFailedError: a table does not declare the route any more, or EC2 did not answer.
-        """
-        tables = {table["RouteTableId"]: table for table in self._seen(place)}
-        undeclared = [
-            name
-            for name in place.tables
-            if name not in tables or not _is_declared(tables[name], place, self._stack)
-        ]
-        if undeclared:
-            tag = f"{ROUTE_TAG_PREFIX}{place.destination}={place.cluster}"
-            text = f"{', '.join(undeclared)} is not tagged {tag} for this stack"
-            raise Ec2Error(ROUTES_NOT_CHANGED, text, FailureKind.REJECTED)
-        return tuple(
-            name for name in place.tables if target(tables[name], place.destination) != interface_id
-        )
-
-    def _change(
-        self, place: RouteSet, tables: Collection[str], interface_id: str, ends: float, make: bool
-    ) -> None:
-        """Changes these tables side by side; `make` as in `_lead`.
-
-        Raises:
-            MoveFailedError: one for all that failed, or there was no time left for a call.
-        """
-        if not self._has_time(ends):
-            # As before a call for an Elastic IP: an invocation that stalled must not act late.
-            text = "the look at the route tables left no time for the change"
-            raise Ec2Error(DEADLINE_TOO_NEAR, text, FailureKind.NOT_SENT)
-        with self._new_pool(min(len(tables), SIDE_BY_SIDE)) as pool:
-            errors = pool.map(lambda t: self._lead(place, t, interface_id, ends, make), tables)
-            answers = zip(tables, errors, strict=True)
-            failed = {table: error for table, error in answers if error}
-        if failed:
-            raise _unfinished(place, failed)
-
-    def _lead(
-        self, place: RouteSet, table: str, interface_id: str, ends: float, make: bool
-    ) -> Ec2Error | None:
-        """Changes the route in one table; returns what went wrong.
-
-        One that is gone is made anew if `make`, and if there is time left for a second call.
-        """
-        route = {"RouteTableId": table, "NetworkInterfaceId": interface_id, **place.parameter}
-        try:
-            call_once(self._client.replace_route, **route)
-        except Ec2Error as error:
-            if error.code not in NO_ROUTE or not make or not self._has_time(ends):
-                return error
-            try:
-                call_once(self._client.create_route, **route)
-            except Ec2Error as second:
-                return second
+    targets = _get_targets(tables, routes.destination)
+    if not any(targets.values()):
         return None
-
-    def _has_time(self, ends: float) -> bool:
-        """Return True if one more call would finish by `ends`."""
-        return self._monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= ends
+    interface_id = build_location_id(targets)
+    return Association(f"{routes}@{interface_id}", interface_id, private_ip="")
 
 
-def _unfinished(place: RouteSet, failed: Mapping[str, Ec2Error]) -> Ec2Error:
-    """One error for all tables that failed.
+def _get_targets(tables: Iterable[RouteTableTypeDef], destination: str) -> dict[str, str]:
+    """Return the target of each table's route to the destination, keyed by table ID."""
+    return {table["RouteTableId"]: _get_route_target(table, destination) for table in tables}
 
-    It is a denial, after which another node may fare better, only where EC2 refuses the node's
-    interface in every table. Any other refusal is one of tables or rights, and the same for all.
+
+def _get_route_target(table: RouteTableTypeDef, destination: str) -> str:
+    """Return the ID of the interface or gateway that the table's route to the destination targets.
+
+    Return "" if there is no such route, and "another-target" for any other type of target.
     """
-    first = next(iter(failed.values()))
-    is_of_node = len(failed) == len(place.tables) and "NetworkInterface" in first.code
-    if not all(error.is_definite for error in failed.values()):
-        kind = FailureKind.UNKNOWN
-    else:
-        kind = FailureKind.REJECTED if first.is_denial and not is_of_node else first.kind
-    return Ec2Error(
-        first.code if is_of_node or first.kind is FailureKind.THROTTLED else ROUTES_NOT_CHANGED,
-        f"{', '.join(failed)} (of {len(place.tables)} tables) not changed: {first}",
-        kind,
-    )
+    route = _find_route(table, destination)
+    if route is None:
+        return ""
+    return route.get("NetworkInterfaceId") or route.get("GatewayId") or "another-target"
 
 
-def _is_declared(table: RouteTableTypeDef, place: RouteSet, stack: str) -> bool:
-    found = declared(table).get(place.destination)
-    return bool(
-        found and found.cluster == place.cluster and not validate_stack_tag(found.options, stack)
-    )
+def _find_route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
+    """Return the table's route for exactly this destination, or None."""
+    for route in table.get("Routes", []):
+        if any(route.get(key) == destination for key in _DESTINATION_KEYS):
+            return route
+    return None
 
 
-def _described(client: EC2Client, name: str, *values: str) -> list[RouteTableTypeDef]:
-    """The tables that a filter finds.
-
-    Raises:
-        MoveFailedError: EC2 refused or did not answer in time.
-    """
-    wanted = [{"Name": name, "Values": list(values)}]
-    return call_paginated(client.describe_route_tables, "RouteTables", Filters=wanted)
-
-
-# EC2 clients for route tables, which belong to another account where the VPC is shared.
-
-Ec2ClientFactory = Callable[[Config], "EC2Client"]
-_STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
-"""Credentials are renewed long before they end, and a move must not wait for a silent STS."""
-_PROFILE = """\
-[profile routes]
-role_arn = {role_arn}
-role_session_name = eip-arbiter
-credential_source = Environment
-sts_regional_endpoints = regional
-"""
-
-
-def build_client_factory(role_arn: str) -> Ec2ClientFactory:
-    """Makes clients that act as this role, or as the function itself without one.
-
-    botocore assumes a role and renews its credentials by a profile, which it reads from a file.
-    """
-    if not role_arn:
-        return lambda config: boto3.client("ec2", config=config)
-    path = Path(tempfile.gettempdir(), "eip-arbiter-routes.ini")
-    path.write_text(_PROFILE.format(role_arn=role_arn))
-    session = Session(profile="routes")
-    session.set_config_variable("config_file", str(path))
-    session.set_default_client_config(_STS_CONFIG)
-    return lambda config: boto3.Session(botocore_session=session).client("ec2", config=config)
+def _is_blackhole(table: RouteTableTypeDef, routes: RouteSet) -> bool:
+    """Return True if the table's route for the overlay IP has a stopped or deleted target."""
+    route = _find_route(table, routes.destination)
+    return route is not None and route.get("State") == "blackhole"

@@ -1,6 +1,8 @@
-"""EC2's tags: their keys, how their values are read, and what is wrong with those that nobody can.
+"""Define the EC2 tags that configure a cluster, and parse and validate their values.
 
-A value that cannot be read is never taken for another one in silence.
+Operators tag instances and floating IPs to assign them to a cluster. The `read_*` functions return
+a default for an invalid value. The `validate_*` functions describe each invalid value for alerts
+and for the `doctor` commands, so that a default never replaces a typo unnoticed.
 """
 
 from __future__ import annotations
@@ -17,83 +19,105 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2.type_defs import TagTypeDef
 
 TAG_CLUSTER = ports.TAG_CLUSTER
+"""The ID of the cluster that an instance or an Elastic IP belongs to."""
 TAG_STACK = "eip-arbiter:stack"
+"""The name of the only CloudFormation stack that may move a floating IP."""
 TAG_RESOURCE = "eip-arbiter:resource"
+"""The name of a floating IP's Pacemaker resource."""
 TAG_PRIORITY = "eip-arbiter:priority"
+"""An instance's priority. If several instances could take over, the highest number wins."""
 TAG_NOFAILOVER = "eip-arbiter:nofailover"
+"""Whether automatic failover skips an instance."""
 TAG_INTERFACE = "eip-arbiter:interface"
+"""The ID of the instance's network interface that receives floating IPs."""
 TAG_PRIVATE_IP_INDEX = "eip-arbiter:private-ip-index"
+"""The index of the interface's private IP that an Elastic IP maps to. The primary IP is 0."""
 TAG_REQUIRE_ADDRESS = "eip-arbiter:require-address"
+"""Whether the service must wait to start until EC2 has moved the floating IP."""
 DEFAULT_RESOURCE = "eip"
+"""The Pacemaker resource of a floating IP that has no `TAG_RESOURCE`."""
 
-_YES, _NO = ("true", "yes", "1"), ("false", "no", "0")
-_MOST_DIGITS = 6
+_TRUE_VALUES = ("true", "yes", "1")
+"""The lowercase tag values that mean true."""
+_FALSE_VALUES = ("false", "no", "0", "")
+"""The lowercase tag values that mean false."""
+_MAX_INTEGER_DIGITS = 6
+"""The most digits in a numeric tag, which is more than any priority or index needs."""
 
 
 def tags_to_dict(tags: Sequence[TagTypeDef]) -> dict[str, str]:
-    """The tags by their keys."""
+    """Convert a list of tags from an EC2 response to a dictionary."""
     return {tag["Key"]: tag["Value"] for tag in tags}
 
 
 def read_integer(tags: Mapping[str, str], key: str) -> int:
-    """A tag's whole number; 0 where it is missing or none."""
-    text = tags.get(key, "")
-    return int(text) if _is_whole(text) else 0
+    """Return a tag's value as a non-negative integer, or 0 if the tag is missing or invalid."""
+    value = tags.get(key, "")
+    return int(value) if _is_valid_integer(value) else 0
 
 
 def read_boolean(tags: Mapping[str, str], key: str) -> bool:
-    """Return whether a tag is set to true. A missing or invalid value counts as false."""
-    return tags.get(key, "").lower() in _YES
+    """Return True if a tag is set to true. A missing or invalid value counts as false."""
+    return tags.get(key, "").lower() in _TRUE_VALUES
 
 
-def validate_instance_tags(tags: Mapping[str, str], interfaces: Collection[str], taken: str) -> str:
-    """Which tags of an instance do not fit, and what is taken instead; "" for none.
+def validate_instance_tags(
+    tags: Mapping[str, str], interface_ids: Collection[str], selected_id: str
+) -> str:
+    """Describe an instance's invalid tags and the defaults that replace them.
 
     Args:
-        tags: those of the instance.
-        interfaces: the ids of its interfaces.
-        taken: the one of them that gets the addresses.
+        tags: The instance's tags.
+        interface_ids: The IDs of all network interfaces of the instance.
+        selected_id: The ID of the interface that was selected to receive floating IPs.
+
+    Returns:
+        One message that covers all invalid tags, or "" if all tags are valid.
     """
-    no_number = not _is_whole(tags.get(TAG_PRIORITY) or "0")
-    no_word = tags.get(TAG_NOFAILOVER, "").lower() not in ("", *_YES, *_NO)
-    return _told(
-        tags,
-        {
-            TAG_INTERFACE: (tags.get(TAG_INTERFACE) or taken) not in interfaces
-            and f"none of its interfaces: {taken} is taken",
-            TAG_PRIORITY: no_number and "not a whole number from 0 on: 0 is taken",
-            TAG_NOFAILOVER: no_word and "neither true nor false: false is taken",
-        },
-    )
+    errors = {}
+    if (tags.get(TAG_INTERFACE) or selected_id) not in interface_ids:
+        errors[TAG_INTERFACE] = f"which is not attached to the instance (using {selected_id})"
+    if not _is_valid_integer(tags.get(TAG_PRIORITY) or "0"):
+        errors[TAG_PRIORITY] = "which is not an integer from 0 to 999999 (using 0)"
+    if not _is_valid_boolean(tags.get(TAG_NOFAILOVER, "")):
+        errors[TAG_NOFAILOVER] = "which is neither true nor false (using false)"
+    return _format_errors(tags, errors)
 
 
 def validate_address_tags(tags: Mapping[str, str]) -> str:
-    """Which tags of an Elastic IP do not fit; "" for none. Nothing can be taken instead."""
-    no_number = not _is_whole(tags.get(TAG_PRIVATE_IP_INDEX) or "0")
-    no_name = not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE)
-    no_word = tags.get(TAG_REQUIRE_ADDRESS, "").lower() not in ("", *_YES, *_NO)
-    return _told(
-        tags,
-        {
-            TAG_PRIVATE_IP_INDEX: no_number and "not a whole number from 0 on",
-            TAG_RESOURCE: no_name and "not the name of a resource",
-            TAG_REQUIRE_ADDRESS: no_word and "neither true nor false",
-        },
-    )
+    """Describe a floating IP's invalid tags, or return "" if all tags are valid.
+
+    The message names no defaults, because the arbiter applies none of an IP's tags while any of
+    them is invalid.
+    """
+    errors = {}
+    if not _is_valid_integer(tags.get(TAG_PRIVATE_IP_INDEX) or "0"):
+        errors[TAG_PRIVATE_IP_INDEX] = "which is not an integer from 0 to 999999"
+    if not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE):
+        errors[TAG_RESOURCE] = "which is not a valid resource name"
+    if not _is_valid_boolean(tags.get(TAG_REQUIRE_ADDRESS, "")):
+        errors[TAG_REQUIRE_ADDRESS] = "which is neither true nor false"
+    return _format_errors(tags, errors)
 
 
 def validate_stack_tag(tags: Mapping[str, str], stack: str) -> str:
-    """That an address is tagged for another stack than this one, or ""."""
-    return _told(tags, {TAG_STACK: tags.get(TAG_STACK, stack) != stack and f"but this is {stack}"})
+    """Return an error message if the tags name a stack other than `stack`, and "" otherwise."""
+    if tags.get(TAG_STACK, stack) == stack:
+        return ""
+    return _format_errors(tags, {TAG_STACK: f"but this stack is {stack}"})
 
 
-def _is_whole(text: str) -> bool:
-    return text.isascii() and text.isdecimal() and len(text) <= _MOST_DIGITS
+def _is_valid_integer(value: str) -> bool:
+    """Return True if the value consists of ASCII digits only and is not too long."""
+    return value.isascii() and value.isdecimal() and len(value) <= _MAX_INTEGER_DIGITS
 
 
-def _told(tags: Mapping[str, str], found: Mapping[str, str | bool]) -> str:
+def _is_valid_boolean(value: str) -> bool:
+    return value.lower() in _TRUE_VALUES + _FALSE_VALUES
+
+
+def _format_errors(tags: Mapping[str, str], errors: Mapping[str, str]) -> str:
+    """Build a message such as "tag KEY is 'VALUE', ERROR" from error texts keyed by tag key."""
     return "; ".join(
-        f"its tag {key} is {format_untrusted(tags[key])}, {what}"
-        for key, what in found.items()
-        if what
+        f"tag {key} is {format_untrusted(tags[key])}, {error}" for key, error in errors.items()
     )
