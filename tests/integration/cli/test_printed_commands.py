@@ -77,7 +77,7 @@ def test_the_command_of_mail_alert_chat_dashboard_and_terminal_runs_as_it_is(
     assert mail.subject.startswith(f"DOWN: no node is serving {told.cluster.id} ")
     cure, silence = mail.commands
     (on_the_page,) = [node.content() for node in told.page.walk() if node.tag == "code"]
-    assert cure == on_the_page == told.of("pager")["payload"]["custom_details"]["type"]
+    assert cure == on_the_page == told.of("pager")["payload"]["custom_details"]["run"]
     assert f"`{cure}`" in told.of("chat")["content"]["nextSteps"]
     assert f"Run: {cure}\n" in run("status", told.cluster.id).out
     for name in ("AWS_REGION", "AWS_DEFAULT_REGION"):
