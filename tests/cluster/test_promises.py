@@ -114,7 +114,7 @@ def test_what_pacemaker_would_not_do_is_told_within_seconds_and_no_longer(
     assert any(why in reason for reason in planned["reasons"]), planned
     if trial != "a failed member of the group":
         assert planned["pacemaker"][standby] == ""
-        assert "nobody would serve" in planned["message"]
+        assert "no node would serve" in planned["message"]
     give(place.cluster, standby)
     with suppress(ClusterError):  # the next line says what the doctor still finds
         place.cluster.wait_until(lambda: asked(place, "doctor")["outcome"] == "ok", trial, SECONDS)

@@ -46,7 +46,7 @@ def test_what_sam_packed_becomes_a_stack_that_a_clean_up_takes_away(
     leave_out(packed)
     run.stacks.make(NAMES.control, template_of(s3, NAMES.bucket, packed), {})
     assert run.stacks.outputs(NAMES.control)["BusName"] == NAMES.control
-    with pytest.raises(AcceptanceError, match="no cluster 'acceptance' is known"):
+    with pytest.raises(AcceptanceError, match="unknown cluster 'acceptance'"):
         run.operate("status")  # the packed function says so
     cleaning = CleanUp(account, PACE, lambda _: None)
     assert cleaning.remove() == []

@@ -199,7 +199,7 @@ def plain(aws: Emulator) -> str:
 
 
 def test_the_template_deploys_from_a_bucket_without_sam(aws: Emulator, plain: str) -> None:
-    assert "no cluster 'web' is known" in status(aws, aws.outputs(plain)["ApiFunction"])
+    assert "unknown cluster 'web'" in status(aws, aws.outputs(plain)["ApiFunction"])
 
 
 def test_an_update_takes_its_own_code_though_all_parameters_keep_their_values(

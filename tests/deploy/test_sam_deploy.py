@@ -112,10 +112,7 @@ def test_a_second_stack_in_the_account_is_another_world(one: Emulator) -> None:
     assert first & second == set()
     layers = {name.rpartition(":")[0] for name in first if ":layer:" in name}
     assert layers.isdisjoint({name.rpartition(":")[0] for name in second if ":layer:" in name})
-    assert (
-        "no cluster 'web' is known"
-        in operate(one, "two", action="status", cluster="web")["message"]
-    )
+    assert "unknown cluster 'web'" in operate(one, "two", action="status", cluster="web")["message"]
     assert operate(one, "one", action="status", cluster="web")["paused_until_ms"]
 
 

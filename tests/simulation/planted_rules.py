@@ -121,7 +121,7 @@ def pause_forgotten() -> list[Patch]:
 def order_dropped() -> list[Patch]:
     """An order is answered as accepted, and never written."""
     return [
-        (verbs, "_accept", lambda _arbiter, _action, wish, _wanted: wish.case.state),
+        (verbs, "_save_request", lambda _arbiter, _action, move, _request: move.context.state),
         (verbs, "_wait_for_outcome", lambda *_: {"outcome": "accepted", "message": "accepted"}),
     ]
 

@@ -69,24 +69,26 @@ def order_stands_until_it_expires() -> list[Patch]:
 @mutant
 def refused_after_it_was_written() -> list[Patch]:
     """A write whose reply was lost is told as a refusal, though it stands."""
-    original = verbs._accept  # noqa: SLF001
+    original = verbs._save_request  # noqa: SLF001
 
     def write(*arguments: Any) -> Any:
         original(*arguments)
-        raise RefusedError("the state changed meanwhile and nothing was done")
+        raise RefusedError("the state changed concurrently and nothing was done")
 
-    return [(verbs, "_accept", write)]
+    return [(verbs, "_save_request", write)]
 
 
 @mutant
 def author_is_forgotten() -> list[Patch]:
     """The history's line of an order does not say who gave it."""
-    original = verbs._accept  # noqa: SLF001
+    original = verbs._save_request  # noqa: SLF001
 
     def accept(arbiter: Arbiter, action: str, wish: Any, order: Any) -> Any:
-        return original(arbiter, action, dataclasses.replace(wish, author="", by=""), order)
+        return original(
+            arbiter, action, dataclasses.replace(wish, audit_suffix="", operator=""), order
+        )
 
-    return [(verbs, "_accept", accept)]
+    return [(verbs, "_save_request", accept)]
 
 
 @mutant

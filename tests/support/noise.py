@@ -57,9 +57,9 @@ VARIANTS = {
     "manual ban": "constraint cli-ban-eip-on-n2 keeps eip off",
     "missing resource": "Pacemaker has no resource eip",
     "completed request": "served by n2: failover request ops-1 ended: served by n2 after 1.0 s",
-    "rule prefix": "failover: R070: n1 gets it; nothing was done; `force` moves it",
+    "rule prefix": "failover: R070: n1 gets it; nothing was done; use `force` to override",
     "unconfirmed outage": "DOWN (unconfirmed): no node in web is reporting",
-    "unknown cluster": "no cluster 'web' is known: none of its nodes has reported",
+    "unknown cluster": "unknown cluster 'web': none of its nodes has reported",
     "missing state": "the cluster is not in the table",
 }
 """What replaces each message: random characters, or wording that belongs to another situation."""

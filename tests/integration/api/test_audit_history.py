@@ -64,7 +64,7 @@ def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
         "eip",
     )
     assert accepted["message"] == (
-        f"order ops-1 is accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
+        f"failover request ops-1 was accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
         "(by alice: “kernel update”)"
     )
 
@@ -75,9 +75,13 @@ def test_an_order_says_which_one_it_replaces(cluster: Cluster) -> None:
     cluster.operate("failover", target="n2", request_id="ops-2", by="alice")
     replaced, first, _ = cluster.operate("history")["entries"]
     it = f"{cluster.public_ip} (eip) from n1 to n2"
-    assert (first["rule"], first["message"]) == ("switchover", f"order ops-1 is accepted: {it}")
+    assert (first["rule"], first["message"]) == (
+        "switchover",
+        f"failover request ops-1 was accepted: {it}",
+    )
     assert replaced["message"] == (
-        f"order ops-2 is accepted: {it}; order ops-1 ends: ops-2 replaces it (by alice)"
+        f"failover request ops-2 was accepted: {it}; "
+        "failover request ops-1 ended: it was replaced by ops-2 (by alice)"
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import boto3
 import pytest
-from eip_arbiter.api.queries import ASKING_MS
+from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
@@ -42,9 +42,9 @@ class TestDoctor:
         it = f"{cluster.public_ip} (eip)"
         assert said[:2] == [
             f"n1 has {it} and runs the service.",
-            f"n2 could take {it} over: EC2's dry run says yes.",
+            f"n2 could take over {it}: the EC2 dry run succeeded.",
         ]
-        assert said[2].startswith("No two nodes have met yet")
+        assert said[2].startswith("Membership is not verified yet")
         assert said[3].startswith("A second stack could take ")
         assert (
             answer["message"]
@@ -131,7 +131,7 @@ class TestWithoutEc2:
         assert aws.journal.now() - since < 9
         answer = invocation.result
         assert answer["outcome"] == "problems"
-        assert answer["message"] == "EC2 did not answer all questions: ReadTimeoutError."
+        assert answer["message"] == "Some EC2 checks did not complete: ReadTimeoutError."
         names = [check["check"] for check in answer["checks"]]
         assert names.count("ec2") == 1
         assert "standby" not in names
@@ -147,20 +147,20 @@ class TestWithoutEc2:
             config=EC2_CONFIG,
         )
         answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, ec2=Ec2(nowhere))
-        assert answer["message"] == "EC2 did not answer all questions: EndpointConnectionError."
+        assert answer["message"] == "Some EC2 checks did not complete: EndpointConnectionError."
 
     def test_no_call_begins_that_could_outlast_the_function(
         self, cluster: Cluster, local: Local
     ) -> None:
         call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
         seconds = cluster.aws.stack.resources["Api"].properties["Timeout"]
-        assert 1000 * int(seconds) > ASKING_MS + 2 * call_ms, "a dry run by each name"
+        assert 1000 * int(seconds) > DRY_RUN_CUTOFF_MS + 2 * call_ms, "a dry run by each name"
         self.well(cluster)
         times = iter((0, 0))  # The start of the invocation, and the start of the EC2 checks.
 
         def clock() -> int:
-            return local.now_ms + next(times, ASKING_MS + 1)
+            return local.now_ms + next(times, DRY_RUN_CUTOFF_MS + 1)
 
         slow = replace(local.arbiter, clock=clock)
         answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, arbiter=slow)
-        assert answer["message"] == "EC2 did not answer all questions: the dry runs took too long."
+        assert answer["message"] == "Some EC2 checks did not complete: the dry runs took too long."

@@ -52,7 +52,7 @@ def test_every_answer_on_the_page_is_what_the_function_says(cluster: Cluster) ->
 
 def test_the_page_has_every_verb(cluster: Cluster) -> None:
     refused = cluster.operate("none of them")["message"]
-    verbs = refused.removeprefix("the action is 'none of them': it is one of ").split(", ")
+    verbs = refused.removeprefix("action is 'none of them': expected one of ").split(", ")
     overview = PAGE.read_text().partition("\n## Outcomes")[0]
     table = re.findall(r"^\| `([\w-]+)` \|", overview, re.MULTILINE)
     assert sorted(table) == verbs

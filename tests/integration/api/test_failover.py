@@ -65,13 +65,13 @@ def test_there_is_a_sample_of_every_verb() -> None:
 @pytest.mark.parametrize(
     ("request_of", "why"),
     [
-        ({"target": "n1"}, "n1 holds {ip} already"),
-        ({"target": "n2", "active_node": "n2"}, "n1 holds {ip} (eip), not n2"),
+        ({"target": "n1"}, "n1 already has {ip}"),
+        ({"target": "n2", "active_node": "n2"}, "n1 has {ip} (eip), not n2"),
         ({"target": "n9"}, "{cluster} has no node 'n9'"),
         ({"target": "n2", "resource": "vip"}, "{cluster} has no address for 'vip'; it has eip"),
         (
             {"target": "n2", "cluster": "nowhere"},
-            "no cluster 'nowhere' is known: none of its nodes has reported",
+            "unknown cluster 'nowhere': none of its nodes has reported",
         ),
     ],
 )
@@ -171,7 +171,7 @@ class TestRequestIds:
         local.order(web, action="switchover", active_node="n1")
         assert local.order(web, dry_run=True)["outcome"] == "would-not-move"
         for target, force in (("n1", False), ("n2", True)):
-            with pytest.raises(RefusedError, match="ops-1 was given to another order"):
+            with pytest.raises(RefusedError, match="ops-1 was already used for"):
                 local.order(web, target, force=force)
         assert web.item() == before
 
@@ -181,7 +181,9 @@ def test_cancel_ends_only_the_order_that_is_meant(web: Cluster, local: Local) ->
     assert "is ops-1, not ops-2" in refused(web.operate("cancel", request="ops-2"))
     assert web.operate("cancel", request="ops-1")["outcome"] == "canceled"
     local.order(web)
-    assert "no order stands" in refused(web.operate("cancel")), "its id does not give it again"
+    assert "no failover request is pending" in refused(web.operate("cancel")), (
+        "its id does not give it again"
+    )
     local.order(web, request_id="ops-2")
     assert web.address.request is not None
 
@@ -221,7 +223,10 @@ class TestMove:
         local.wait(60)  # no node needs to speak
         assert (move(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
         _, line = (line["message"]["S"] for line in web.history())
-        assert line == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: by hand (by alice)"
+        assert (
+            line
+            == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: moved manually (by alice)"
+        )
         local.hear(web.stands_by("n2"))
         assert web.world.holder() == "n2"
         local.hear(web.claims("n1", lost=()))
@@ -237,5 +242,5 @@ class TestMove:
         with pytest.raises(RefusedError, match="is being moved"):
             move(web, local, force=True)
         local.order(web)
-        with pytest.raises(RefusedError, match="order ops-1 stands"):
+        with pytest.raises(RefusedError, match="failover request ops-1 is pending"):
             move(web, local, force=True)

@@ -7,7 +7,7 @@ from typing import Any
 from unittest.mock import ANY
 
 import pytest
-from eip_arbiter.api.queries import USUAL_CLUSTERS
+from eip_arbiter.api.queries import DEFAULT_CLUSTERS
 from eip_arbiter.app import now_ms
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
@@ -65,8 +65,8 @@ def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
         local.calls.made.clear()
         HealthChecker(local.arbiter.policy, now_ms).check_fleet(reader)
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
-    assert len(answer["clusters"]) == USUAL_CLUSTERS
-    assert answer["omitted"] == len(NAMES) - USUAL_CLUSTERS
+    assert len(answer["clusters"]) == DEFAULT_CLUSTERS
+    assert answer["omitted"] == len(NAMES) - DEFAULT_CLUSTERS
     assert answer["message"].startswith("DOWN: no node is serving c123 ")
     assert answer["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
     worst, well, *_ = answer["clusters"]
@@ -143,7 +143,7 @@ def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
     aws.faults.set("error", service="dynamodb")
     answer = listed(settled)
     assert answer["outcome"] == "refused"
-    assert answer["message"].startswith("the table cannot be read: DynamoDB call failed")
+    assert answer["message"].startswith("cannot read the table: DynamoDB call failed")
 
 
 def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) -> None:
@@ -168,7 +168,7 @@ def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) ->
 def test_a_limit_that_is_none_is_refused(settled: Cluster, limit: Any) -> None:
     answer = listed(settled, limit=limit)
     assert answer["outcome"] == "refused"
-    assert "it is a whole number from 1 to 10000" in answer["message"]
+    assert "expected an integer from 1 to 10000" in answer["message"]
 
 
 def test_the_limit_cuts_the_best_off(settled: Cluster) -> None:

@@ -50,13 +50,13 @@ def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Loca
     with pytest.raises(RefusedError) as refused:
         local.operate({**pause, "minutes": 1})
     assert str(refused.value) == (
-        f"{cluster.id} is paused until {format_timestamp(long['until_ms'])} already, which is longer; "
-        "`resume` ends it"
+        f"{cluster.id} is already paused until {format_timestamp(long['until_ms'])}; "
+        "to shorten the pause, `resume` first"
     )
     assert cluster.table() == before
     longer = local.operate({**pause, "minutes": 180})
     assert longer["message"].endswith(
-        f"; it was paused until {format_timestamp(long['until_ms'])} before"
+        f"; it was previously paused until {format_timestamp(long['until_ms'])}"
     )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
     local.operate({"action": "resume", "cluster": cluster.id})

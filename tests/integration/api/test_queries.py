@@ -52,7 +52,7 @@ class TestHistory:
         assert made == ["GetItem", "Query"]
 
     def test_of_an_unknown_cluster_is_refused(self, local: Local) -> None:
-        with pytest.raises(RefusedError, match="no cluster 'nowhere' is known"):
+        with pytest.raises(RefusedError, match="unknown cluster 'nowhere'"):
             local.dispatch({"action": "history", "cluster": "nowhere"})
 
 
@@ -110,7 +110,7 @@ class TestPlan:
         local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60})
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
-        nobody = f"nobody would serve with {cluster.public_ip} (eip): {cluster.id} is paused"
+        nobody = f"no node would serve {cluster.public_ip} (eip): {cluster.id} is paused"
         assert address["message"].startswith(f"if n1 fails now, {nobody}; ")
         assert address["reasons"] == [f"{cluster.id} is paused"]
 

@@ -66,12 +66,12 @@ class TestForget:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): `failover` or `move-ip` it"):
+        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): use `failover` or `move-ip`"):
             forget(local, cluster, "n1")
         order = {"action": "switchover", "cluster": cluster.id, "active_node": "n1", "target": "n2"}
         local.operate({**order, "request_id": "ops-1"})
         before = cluster.table()
-        with pytest.raises(RefusedError, match=r"order ops-1 is to move .* to n2"):
+        with pytest.raises(RefusedError, match=r"failover request ops-1 is moving .* to n2"):
             forget(local, cluster, "n2")
         with pytest.raises(RefusedError, match="has no node 'n9'"):
             forget(local, cluster, "n9")
@@ -101,12 +101,12 @@ class TestANameThatTwoNodesSay:
     ) -> None:
         before = cluster.table()
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
-        with pytest.raises(RefusedError, match=f"n2 is what {ids} call themselves"):
+        with pytest.raises(RefusedError, match=f"{ids} report the same node name n2"):
             local.operate({"cluster": cluster.id, **request_})
         assert cluster.table() == before
 
     def test_is_refused_by_plan(self, cluster: Cluster, local: Local) -> None:
-        with pytest.raises(RefusedError, match="call themselves"):
+        with pytest.raises(RefusedError, match="report the same node name"):
             local.query("plan", cluster, node="n2")
 
     def test_does_not_keep_an_instance_from_being_named(

@@ -65,8 +65,8 @@ def test_while_all_nodes_are_silent(ask: Ask, local: Local) -> None:
 @pytest.mark.parametrize(
     ("request_", "why"),
     [
-        ({"action": "cancel"}, "it is cancelled"),
-        ({"action": "failover", "target": "n1"}, "o replaces it"),
+        ({"action": "cancel"}, "it was canceled"),
+        ({"action": "failover", "target": "n1"}, "it was replaced by o"),
     ],
 )
 def test_what_another_operator_did(
@@ -80,7 +80,7 @@ def test_what_another_operator_did(
 def test_without_the_history_it_is_unknown(cluster: Cluster, local: Local, ask: Ask) -> None:
     local.switch_over(cluster)
     cluster.aws.faults.set("throttle", service="dynamodb", operation="Query")
-    assert ask().startswith("unknown: the order is over")
+    assert ask().startswith("unknown: the failover request has ended")
     assert cluster.operate("history")["outcome"] == "refused"
 
 

@@ -49,7 +49,7 @@ def test_a_plan_tells_that_nobody_would_serve(cluster: Cluster, local: Local) ->
     address = plan(local, cluster)
     assert (address["to"], address["rule"]) == (None, "R999")
     assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [COULD_NOT])
-    nobody = f"nobody would serve with {cluster.public_ip} (eip): {COULD_NOT}"
+    nobody = f"no node would serve {cluster.public_ip} (eip): {COULD_NOT}"
     assert address["message"] == f"if n1 fails now, {nobody}; Pacemaker starts eip nowhere"
 
 
@@ -59,7 +59,7 @@ def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
     heard(cluster, local, **UNASKED)
     address = plan(local, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
-    assert "no node has said where Pacemaker starts eip" in address["message"]
+    assert "no node has reported where Pacemaker starts eip" in address["message"]
     assert address["reasons"] == ["n2 has not yet reported where Pacemaker would start eip"]
 
 
@@ -83,7 +83,7 @@ def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
     heard(cluster, local, next_node="n3", could_run=False)
     address = plan(local, cluster)
     assert address["to"] is None
-    assert address["message"].startswith("if n1 fails now, nobody would serve with ")
+    assert address["message"].startswith("if n1 fails now, no node would serve ")
     assert address["message"].endswith("; Pacemaker starts eip on n3")
     assert "n3 is tagged nofailover" in address["reasons"]
 
@@ -95,7 +95,7 @@ def test_a_plan_tells_that_the_nodes_differ(
     heard(cluster, local)
     local.hear(cluster.stands_by("n3"))
     assert (
-        "the nodes differ on where Pacemaker starts eip (n2 says n2, n3 says n3)"
+        "the nodes disagree on where Pacemaker starts eip (n2 says n2, n3 says n3)"
         in plan(local, cluster)["message"]
     )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from eip_arbiter.api.failover import ORDER_MS
+from eip_arbiter.api.failover import REQUEST_TIMEOUT_MS
 from eip_arbiter.text import format_timestamp
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
@@ -63,7 +63,7 @@ def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -
         "target": "n2",
         "force": False,
         "issued": format_timestamp(issued_ms),
-        "until": format_timestamp(issued_ms + ORDER_MS),
+        "until": format_timestamp(issued_ms + REQUEST_TIMEOUT_MS),
     }
     assert datetime.fromisoformat(address["request"]["until"]).tzinfo is not None
 

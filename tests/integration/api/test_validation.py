@@ -23,7 +23,7 @@ VERBS = (
     "plan, remove-node, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
-A_TIME = "it is a time like 2026-11-22T23:00:00Z"
+A_TIME = "expected a time such as 2026-11-22T23:00:00Z"
 
 
 @pytest.mark.parametrize(
@@ -44,8 +44,8 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
     assert refused(cluster.operate("failover", target="n2", dryrun=True)) == (
-        "failover does not know 'dryrun': "
-        "it knows active_node, by, cluster, dry_run, force, reason, request_id, resource, "
+        "failover does not accept 'dryrun': "
+        "it accepts active_node, by, cluster, dry_run, force, reason, request_id, resource, "
         "target, wait_seconds"
     )
     assert cluster.table() == before
@@ -74,8 +74,8 @@ def test_no_verb_takes_a_field_that_it_does_not_know(
     before = cluster.table()
     odd = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
     reason = refused(cluster.operate(verb, **request_, **odd))
-    assert reason.startswith(f"{verb} does not know '\\x07', 'a', 'b' and 2 more: ")
-    assert reason.endswith(f": it knows {knows}")
+    assert reason.startswith(f"{verb} does not accept '\\x07', 'a', 'b' and 2 more: ")
+    assert reason.endswith(f": it accepts {knows}")
     assert cluster.table() == before
 
 
@@ -91,61 +91,61 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
     [
         (
             {"action": "pause", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
-            ["until is given beside minutes: only one can say when it ends"],
+            ["specify either until or minutes, not both"],
         ),
         (
             {"action": "history", "limit": 101},
             [
-                "limit is 101: it is a whole number from 1 to 100",
-                "cluster is missing: it names the cluster",
+                "limit is 101: expected an integer from 1 to 100",
+                "cluster is missing: expected a cluster name",
             ],
         ),
         (
             {"action": "plan", "cluster": "web"},
-            ["node is missing: it names the node that would fail"],
+            ["node is missing: expected the node that would fail"],
         ),
         (
             {"action": "doctor", "cluster": "<b>"},
-            [f"cluster is '<b>': it names the cluster, {NAME}"],
+            [f"cluster is '<b>': expected a cluster name, {NAME}"],
         ),
         (
             {"action": "switchover", "cluster": "web", "target": "n2", "wait_seconds": 16},
-            ["wait_seconds is 16: it is a whole number from 0 to 15"],
+            ["wait_seconds is 16: expected an integer from 0 to 15"],
         ),
         (
             {"action": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
             [
-                f"target is '': it names the node that is to get the address, {NAME}",
-                "force is 'yes': it is true or false",
-                f"resource is 7: it names Pacemaker's resource, {NAME}",
-                f"cluster is 'a b': it names the cluster, {NAME}",
+                f"target is '': expected the node to move the address to, {NAME}",
+                "force is 'yes': expected true or false",
+                f"resource is 7: expected a Pacemaker resource name, {NAME}",
+                f"cluster is 'a b': expected a cluster name, {NAME}",
             ],
         ),
         (
             {"action": "failover", "cluster": "web", "target": "n2", "request_id": {}},
-            [f"request_id is {{}}: it names this order, {NAME}"],
+            [f"request_id is {{}}: expected an ID for this request, {NAME}"],
         ),
         (
             {"action": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
             [
-                "by is 'a\\n': it names who asks, at most 120 printable ASCII characters",
-                f"reason is '{'x' * 47}...: it says why, at most 120 printable ASCII characters",
+                "by is 'a\\n': expected the operator's name, at most 120 printable ASCII characters",
+                f"reason is '{'x' * 47}...: expected an explanation, at most 120 printable ASCII characters",
             ],
         ),
         (
             {"action": "pause", "cluster": "web", "minutes": 10**9},
-            ["minutes is 1000000000: it is a whole number from 1 to 10080"],
+            ["minutes is 1000000000: expected an integer from 1 to 10080"],
         ),
         (
             {"action": "pause", "cluster": "web"},
-            ["minutes is missing: it is a whole number from 1 to 10080"],
+            ["minutes is missing: expected an integer from 1 to 10080"],
         ),
         (
             {"action": "cancel", "resource": "<b>", "x": 1},
             [
-                "cancel does not know 'x': it knows by, cluster, reason, request, resource",
-                f"resource is '<b>': it names Pacemaker's resource, {NAME}",
-                "cluster is missing: it names the cluster",
+                "cancel does not accept 'x': it accepts by, cluster, reason, request, resource",
+                f"resource is '<b>': expected a Pacemaker resource name, {NAME}",
+                "cluster is missing: expected a cluster name",
             ],
         ),
     ],
@@ -171,7 +171,7 @@ def test_an_unknown_verb_is_repeated_with_the_known_ones(
     aws: EmbeddedAws, payload: Any, what: str
 ) -> None:
     reason = refused(aws.invoke("Api", payload).result)
-    assert reason == f"the action is {what}: it is one of {VERBS}"
+    assert reason == f"action is {what}: expected one of {VERBS}"
 
 
 class TestPauseUntil:
@@ -188,10 +188,13 @@ class TestPauseUntil:
     @pytest.mark.parametrize(
         ("until", "why"),
         [
-            ("2026-11-22T13:00:00Z", ", which is past: it is 2026-11-22T13:00:00.000Z now"),
-            ("2026-11-22T13:30:00+01:00", ", which is past: it is 2026-11-22T13:00:00.000Z now"),
+            ("2026-11-22T13:00:00Z", ", which is in the past: it is now 2026-11-22T13:00:00.000Z"),
+            (
+                "2026-11-22T13:30:00+01:00",
+                ", which is in the past: it is now 2026-11-22T13:00:00.000Z",
+            ),
             ("2026-11-29T13:00:01Z", ", which is more than 7 days ahead"),
-            ("2026-11-22T14:00:00", f", which has no zone: {A_TIME}"),
+            ("2026-11-22T14:00:00", f", which has no time zone: {A_TIME}"),
             ("tomorrow", f": {A_TIME}"),
             (1_795_356_000, f": {A_TIME}"),
             (None, f": {A_TIME}"),

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.api.requests import TRIES, RefusedError
+from eip_arbiter.api.requests import MAX_ATTEMPTS, RefusedError
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
 
@@ -77,7 +77,7 @@ def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, loc
     local.operate(pause)
     store = BusyStore(local, cluster, rivals=1)
     store.rival = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
-    with pytest.raises(RefusedError, match=r"by bob.*came after your `resume`"):
+    with pytest.raises(RefusedError, match=r"by bob.*newer than your request"):
         local.dispatch(
             {**resume, "cluster": cluster.id}, "r", arbiter=replace(local.arbiter, store=store)
         )
@@ -85,8 +85,8 @@ def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, loc
 
 
 def test_it_gives_up_where_others_never_cease(cluster: Cluster, local: Local) -> None:
-    with pytest.raises(RefusedError, match="the state changed meanwhile and nothing was done"):
-        asked_while_busy(local, cluster, TRIES, {"action": "failover", "target": "n2"})
+    with pytest.raises(RefusedError, match="the state changed concurrently and nothing was done"):
+        asked_while_busy(local, cluster, MAX_ATTEMPTS, {"action": "failover", "target": "n2"})
     assert cluster.holder == "n1"
 
 

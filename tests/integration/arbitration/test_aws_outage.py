@@ -68,7 +68,8 @@ def test_an_operator_is_told_that_the_table_is_away(aws: EmbeddedAws, cluster: C
     cluster.settle_on_n1()
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
     reason = refused(cluster.operate("failover", target="n2"))
-    assert "nothing was done, the state cannot be read" in reason
+    assert reason.startswith("cannot read the cluster state: ")
+    assert reason.endswith("; nothing was done")
     assert "ThrottlingException" in reason
     fault.clear()
     assert (cluster.world.holder(), cluster.address.request) == ("n1", None)

@@ -29,7 +29,7 @@ def test_without_it_the_state_has_not_a_byte_of_it(cluster: Cluster, local: Loca
 def test_a_node_that_may_cast_the_vote_is_not_forgotten(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE))
-    with pytest.raises(RefusedError, match="n1 has the third vote"):
+    with pytest.raises(RefusedError, match="n1 has the quorum device's vote"):
         local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n1"})
 
 

@@ -107,7 +107,7 @@ class TestNoReplyAtAll:
         lose(times=CLIENTS_ATTEMPTS)
         answer = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
         assert answer["outcome"] == "unknown"
-        assert "pause may or may not have been done" in answer["message"]
+        assert "pause may or may not have succeeded" in answer["message"]
         # It was, and whoever handles the cluster later tells it.
         assert cluster.snapshot.paused_until_ms > local.now_ms
         local.hear(cluster.runs("n1"), after_seconds=10)

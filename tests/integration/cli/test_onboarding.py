@@ -540,7 +540,7 @@ def test_leave_waits_for_each_node_and_silence_is_no_word(run: Run, web: Cluster
     before = facts(in_use(run, web))
     ran = run("leave", web.id, "--yes", "--gone", "n1", "--gone", "n2")
     assert ran.status == ExitCode.REFUSED
-    assert "Type on n1, then on n2: sudo eip-agent setup --leave" in ran.err
+    assert "Run on n1, then on n2: sudo eip-agent setup --leave" in ran.err
     web.local.now_ms -= 600_000
     says_it_left(web, "n1")
     web.local.hear(web.stands_by("n2", cause="shutdown"))

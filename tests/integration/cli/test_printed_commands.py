@@ -87,7 +87,7 @@ def test_the_command_of_mail_alert_chat_dashboard_and_terminal_runs_as_it_is(
     assert (silenced.status, "is silenced until" in silenced.out) == (0, True)
     ran = run(*cure.split()[1:], "--yes", "--no-wait")
     assert ran.status == 0, ran.err
-    assert "lift the bans, failures and standby of n2, start the service" in ran.err
+    assert "clear the bans, failures and standby mode of n2, start the service" in ran.err
     assert told.cluster.address.request is not None
 
 
@@ -98,8 +98,8 @@ def test_a_move_is_a_mail_whose_command_tells_why(told: Told, run: Run) -> None:
     cluster.operate("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
     (mail,) = told.mailbox.new()
     assert mail.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
-    assert "by hand (by (!here): “see https[:]//evil[.]example”)" in mail.text
-    assert "by hand" in run(*mail.commands[0].split()[1:]).out
+    assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in mail.text
+    assert "moved manually" in run(*mail.commands[0].split()[1:]).out
     (moved,) = [event for event in told.events if event["detail-type"] == "Address Moved"]
     assert (len(delivered("chat", moved)), delivered("pager", moved)) == (1, [])
 

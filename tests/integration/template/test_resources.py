@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.api.failover import WAIT_SECONDS
+from eip_arbiter.api.failover import MAX_WAIT_SECONDS
 from eip_arbiter.decision.models import Policy
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
@@ -59,7 +59,7 @@ class TestFunctions:
         if logical_id == "Reconciler":
             assert function["Timeout"] < 60, "one look ends before the next one begins"
         elif logical_id == "Api":
-            assert function["Timeout"] > WAIT_SECONDS + known_seconds
+            assert function["Timeout"] > MAX_WAIT_SECONDS + known_seconds
         else:
             assert function["Timeout"] == known_seconds
 

@@ -1,1 +1,1 @@
-"""The operator API: one request in, one response out. `handler` is the entry point."""
+"""The API that operators invoke to inspect and control clusters. Start reading at `handler`."""

@@ -1,7 +1,18 @@
-"""The actions `pause`, `resume`, `silence`, `remove-node` and `leave`.
+"""The administrative API actions: `pause`, `resume`, `silence`, `remove-node` and `leave`.
 
-An action that changes the state saves its history entry, with the operator's name, in the same
-write. `silence` and `leave` write their entries afterward.
+Every action requires the request field `cluster`. The optional fields `by` (the operator's name)
+and `reason` are recorded in the cluster's history. Every action raises `RefusedError` if the
+request is invalid. Times that end in `_ms` are milliseconds since the epoch.
+
+Terms:
+    arbiter: The control plane, which decides which node of a cluster gets each floating IP.
+    agent: The daemon on each node that sends status reports to the arbiter.
+    holder: The active node, which is the node that a floating IP is assigned to.
+    failover request: An operator's pending request to move the service and its IP to another node.
+    quorum device: The arbiter's tie-breaking vote in Corosync, which it gives to one node.
+    outbox: History entries that are saved in the same write as a state change, so that they cannot
+        be lost, and are then copied to the history. `silence` and `leave` do not use the outbox;
+        they write their entries directly after the change.
 """
 
 from __future__ import annotations
@@ -14,12 +25,13 @@ from typing import Any
 from eip_contract.validation import format_untrusted
 
 from eip_arbiter.api.requests import (
-    TRIES,
+    MAX_ATTEMPTS,
     ConflictError,
     Dependencies,
     Payload,
     RefusedError,
     find_node,
+    format_suffix,
     load_cluster,
     require_committed,
 )
@@ -29,206 +41,281 @@ from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts, get_
 from eip_arbiter.ports import Conflict
 from eip_arbiter.text import format_time, format_timestamp, join_names
 
-LONGEST_PAUSE_DAYS = 7
-LONGEST_SILENCE_DAYS = 90
-A_TIME = "2026-11-22T23:00:00Z"
-_ON_NODES = "sudo eip-agent setup --leave"
+MAX_PAUSE_DAYS = 7
+"""The longest pause. The limit ensures that a forgotten pause does not disable failover forever."""
+
+MAX_SILENCE_DAYS = 90
+"""The longest silence. The limit ensures that a forgotten silence does not hide alerts forever."""
+
+EXAMPLE_TIME = "2026-11-22T23:00:00Z"
+"""A valid value of the `until` field, for error messages."""
+
+AGENT_LEAVE_COMMAND = "sudo eip-agent setup --leave"
+"""The command that makes a node stop using the arbiter."""
 
 
-def pause(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Grants nothing for so many `minutes`, or `until` a time, but by order.
+def pause(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Disable automatic moves of the cluster's floating IPs for a limited time.
 
-    A move that was granted goes on.
+    Operators can still request a failover, and a move that has already started continues. A new
+    pause can extend an existing pause, but cannot shorten it.
+
+    Request fields:
+        minutes: The duration of the pause.
+        until: The end of the pause, in ISO 8601 format, as an alternative to `minutes`.
+
+    Returns:
+        `outcome` ("paused"), `message`, and the end time as `until` (ISO 8601) and `until_ms`.
     """
-    now = deps.arbiter.clock()
-    until_ms = ends_at_ms(fields, now, LONGEST_PAUSE_DAYS)
-    said = fields.said()
-    snapshot = load_cluster(deps.arbiter.store, fields)
-    cluster, minutes = snapshot.cluster_id, -(-(until_ms - now) // 60_000)
-    moves = "no automatic failover, and no address follows a service that Pacemaker moves"
-    sentence = f"{cluster} is paused for {minutes} min: {moves}"
-    replaced = ""
-    if snapshot.paused_until_ms > now:
-        stands = format_timestamp(snapshot.paused_until_ms)
-        replaced = f"until {stands}" + _in_brackets(snapshot.paused_by)
-        if until_ms < snapshot.paused_until_ms:
-            raise RefusedError(
-                f"{cluster} is paused {replaced} already, which is longer; `resume` ends it"
-            )
-        sentence += f"; it was paused {replaced} before"
-    facts = HistoryFacts(by=fields.by, until_ms=until_ms)
-    line = history.build_entry(
-        snapshot, None, now, "pause", sentence + _in_brackets(said), facts=facts
-    )
-    paused_state = snapshot.with_pause(until_ms, said, replaced)
-    after = require_committed(deps.arbiter.store.write(snapshot, paused_state, entry=line))
-    deps.arbiter.flush_outbox(after)
-    return {
-        "outcome": "paused",
-        "until_ms": until_ms,
-        "until": format_timestamp(until_ms),
-        "message": sentence,
-    }
+    now_ms = deps.arbiter.clock()
+    until_ms = _read_end_time_ms(payload, now_ms, MAX_PAUSE_DAYS)
+    audit_note = payload.read_audit_note()
+    state = load_cluster(deps.arbiter.store, payload)
+    minutes = -(-(until_ms - now_ms) // 60_000)
+    effect = "automatic failover is off, and addresses do not follow services that Pacemaker moves"
+    message = f"{state.cluster_id} is paused for {minutes} min: {effect}"
+    previous_pause = ""
+    if state.paused_until_ms > now_ms:
+        previous_end = format_timestamp(state.paused_until_ms)
+        previous_pause = f"until {previous_end}{format_suffix(state.paused_by)}"
+        if until_ms < state.paused_until_ms:
+            hint = "to shorten the pause, `resume` first"
+            raise RefusedError(f"{state.cluster_id} is already paused {previous_pause}; {hint}")
+        message += f"; it was previously paused {previous_pause}"
+    facts = HistoryFacts(by=payload.operator, until_ms=until_ms)
+    entry_message = message + format_suffix(audit_note)
+    entry = history.build_entry(state, None, now_ms, "pause", entry_message, facts=facts)
+    paused_state = state.with_pause(until_ms, audit_note, previous_pause)
+    new_state = require_committed(deps.arbiter.store.write(state, paused_state, entry=entry))
+    deps.arbiter.flush_outbox(new_state)
+    until = format_timestamp(until_ms)
+    return {"outcome": "paused", "until_ms": until_ms, "until": until, "message": message}
 
 
-def resume(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Ends the pause that stands, and decides at once what it held back.
+def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """End the current pause, and immediately make any move that the pause was preventing.
 
-    Where other writes come first, one of them may be a pause: nobody asked for the end of that.
+    This action retries write conflicts itself, because the conflicting write may be a new pause.
+    The operator did not ask to end that pause, so the request is then refused.
+
+    Returns:
+        `outcome` ("resumed", even if the cluster was not paused) and `message`.
     """
-    now = deps.arbiter.clock()
-    author = fields.author()
-    snapshot = load_cluster(deps.arbiter.store, fields)
-    meant = snapshot.paused_until_ms
-    sentence = f"{snapshot.cluster_id} was not paused"
-    if meant > now:
-        sentence = f"{snapshot.cluster_id} fails over automatically again"
-        who = _in_brackets(snapshot.paused_by)
-        sentence += f"; its pause{who} would have ended at {format_timestamp(meant)}"
-    facts = HistoryFacts(by=fields.by)
-    for _ in range(TRIES):
-        line = history.build_entry(snapshot, None, now, "resume", sentence + author, facts=facts)
+    now_ms = deps.arbiter.clock()
+    audit_suffix = payload.read_audit_suffix()
+    state = load_cluster(deps.arbiter.store, payload)
+    original_until_ms = state.paused_until_ms
+    message = f"{state.cluster_id} was not paused"
+    if original_until_ms > now_ms:
+        message = f"{state.cluster_id} fails over automatically again"
+        paused_by = format_suffix(state.paused_by)
+        message += (
+            f"; its pause{paused_by} would have ended at {format_timestamp(original_until_ms)}"
+        )
+    facts = HistoryFacts(by=payload.operator)
+    for _ in range(MAX_ATTEMPTS):
+        entry = history.build_entry(
+            state, None, now_ms, "resume", message + audit_suffix, facts=facts
+        )
         try:
-            after = require_committed(
-                deps.arbiter.store.write(snapshot, snapshot.with_pause(0), (), line)
-            )
+            outcome = deps.arbiter.store.write(state, state.with_pause(0), entry=entry)
+            new_state = require_committed(outcome)
         except ConflictError:
-            snapshot = load_cluster(deps.arbiter.store, fields)
-            if snapshot.paused_until_ms in (meant, 0):
+            state = load_cluster(deps.arbiter.store, payload)
+            # Retry if the pause is unchanged, or if another request has already ended it.
+            if state.paused_until_ms in (original_until_ms, 0):
                 continue
-            told = f"{paused(snapshot)}, which came after your `resume`; another one ends it"
-            raise RefusedError(told) from None
-        deps.arbiter.reconcile_after_command(after)
-        return {"outcome": "resumed", "message": sentence}
-    raise RefusedError("the state changed again and again, and nothing was done; ask again")
+            hint = "this pause is newer than your request, so `resume` again to end it"
+            raise RefusedError(f"{_describe_pause(state)}; {hint}") from None
+        deps.arbiter.reconcile_after_command(new_state)
+        return {"outcome": "resumed", "message": message}
+    raise RefusedError("the state kept changing concurrently and nothing was done; try again")
 
 
-def silence(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Nobody is told of a problem and its consequences for a while; `end` ends that."""
-    now = deps.arbiter.clock()
-    key, author = fields.key("problem"), fields.author()
-    until_ms = 0 if fields.flag("end") else ends_at_ms(fields, now, LONGEST_SILENCE_DAYS)
-    snapshot = load_cluster(deps.arbiter.store, fields)
-    seen = deps.fleet.read_last_check(snapshot.cluster_id)
-    listed = [problem.key for problem in deps.checker.check_cluster(snapshot, seen).problems]
-    if key not in (*listed, *seen.alerts, *seen.silences):
-        has = f"it has {', '.join(listed) or 'none'}"
-        raise RefusedError(f"{snapshot.cluster_id} has no problem {key}: {has}")
-    over = {name: 0 for name, at_ms in seen.silences.items() if at_ms <= now}
-    deps.fleet.save_silences(snapshot.cluster_id, {**over, key: until_ms})
-    sentence = f"{key} is silenced {f'until {format_time(until_ms)}' if until_ms else 'no longer'}"
-    facts = HistoryFacts(by=fields.by)
-    entry = history.build_standalone_entry(snapshot, now, "silence", sentence + author, facts)
+def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Suppress the alerts for one problem, and for the problems that it causes, for a limited time.
+
+    Request fields:
+        problem: The key of the problem, such as `web/eip/down`. The problem must exist now, have
+            been detected recently, or already be silenced.
+        minutes: The duration of the silence.
+        until: The end of the silence, in ISO 8601 format, as an alternative to `minutes`.
+        end: If true, end the silence instead. `minutes` and `until` are then not allowed.
+
+    Returns:
+        `outcome` ("ok"), `message` and `until_ms`, which is None if the silence was ended.
+    """
+    now_ms = deps.arbiter.clock()
+    key = payload.read_problem_key("problem")
+    audit_suffix = payload.read_audit_suffix()
+    should_end = payload.read_bool("end")
+    until_ms = 0 if should_end else _read_end_time_ms(payload, now_ms, MAX_SILENCE_DAYS)
+    state = load_cluster(deps.arbiter.store, payload)
+    last_check = deps.fleet.read_last_check(state.cluster_id)
+    open_keys = [problem.key for problem in deps.checker.check_cluster(state, last_check).problems]
+    if key not in (*open_keys, *last_check.alerts, *last_check.silences):
+        choices = ", ".join(open_keys) or "none"
+        raise RefusedError(f"{state.cluster_id} has no problem {key}: it has {choices}")
+    # An end time of 0 removes a silence, so the same write also cleans up the expired silences.
+    expired = {name: 0 for name, end_ms in last_check.silences.items() if end_ms <= now_ms}
+    deps.fleet.save_silences(state.cluster_id, {**expired, key: until_ms})
+    status = f"silenced until {format_time(until_ms)}" if until_ms else "no longer silenced"
+    message = f"{key} is {status}"
+    facts = HistoryFacts(by=payload.operator)
+    entry = history.build_standalone_entry(state, now_ms, "silence", message + audit_suffix, facts)
     deps.arbiter.write_history([entry])
-    return {"outcome": "ok", "until_ms": until_ms or None, "message": sentence}
+    return {"outcome": "ok", "until_ms": until_ms or None, "message": message}
 
 
-def remove_node(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Takes a node with all that is known of it out of the state; one that reports comes back."""
-    now = deps.arbiter.clock()
-    name = fields.name("node", "the node that is to be forgotten")
-    author = fields.author()
-    snapshot = load_cluster(deps.arbiter.store, fields)
-    node = find_node(snapshot, name)
-    if snapshot.vote_holder == node.instance_id:
-        raise RefusedError(f"{node.name} has the third vote: stop its instance first")
-    for address in snapshot.addresses.values():
-        it = history.describe_address(address)
+def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Remove a node from the cluster's state, for example after its instance was replaced.
+
+    If the node's agent is still running, its next report registers the node again.
+
+    Request fields:
+        node: The name or instance ID of the node.
+
+    Returns:
+        `outcome` ("removed") and `message`.
+
+    Raises:
+        RefusedError: The node has the quorum device's vote or a floating IP, or is the target of a
+            pending failover request.
+    """
+    now_ms = deps.arbiter.clock()
+    name = payload.read_name("node", "the node to remove")
+    audit_suffix = payload.read_audit_suffix()
+    state = load_cluster(deps.arbiter.store, payload)
+    node = find_node(state, name)
+    if state.vote_holder == node.instance_id:
+        raise RefusedError(f"{node.name} has the quorum device's vote: stop its instance first")
+    for address in state.addresses.values():
+        label = history.describe_address(address)
         if address.holder == node.instance_id:
-            raise RefusedError(
-                f"{node.name} has {it}: `failover` or `move-ip` it to another node first"
-            )
-        if address.request and address.request.target == node.instance_id:
-            raise RefusedError(f"order {address.request.id} is to move {it} to {node.name}")
-    who = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
-    sentence = f"{who} is forgotten; if its agent still reports, it registers again"
-    facts = HistoryFacts(node=node.name, by=fields.by)
-    line = history.build_entry(snapshot, None, now, "remove-node", sentence + author, facts=facts)
-    removed = snapshot.without_nodes([node.instance_id])
-    read_set = get_report_versions(snapshot, [node.instance_id])
-    after = require_committed(deps.arbiter.store.write(snapshot, removed, read_set, line))
-    after = deps.arbiter.flush_outbox(after)
-    members = membership.remove_terminated(after, (node.instance_id,))
-    deps.arbiter.discovery.save_membership(after, members)
-    return {"outcome": "removed", "message": sentence}
+            hint = "use `failover` or `move-ip` to move it to another node first"
+            raise RefusedError(f"{node.name} has {label}: {hint}")
+        if (request := address.request) and request.target == node.instance_id:
+            raise RefusedError(f"failover request {request.id} is moving {label} to {node.name}")
+    node_label = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
+    message = f"{node_label} was removed; it will register again if its agent is still reporting"
+    facts = HistoryFacts(node=node.name, by=payload.operator)
+    entry = history.build_entry(
+        state, None, now_ms, "remove-node", message + audit_suffix, facts=facts
+    )
+    new_state = state.without_nodes([node.instance_id])
+    # The write fails if the node has sent a newer report since the state was read.
+    report_versions = get_report_versions(state, [node.instance_id])
+    state = require_committed(deps.arbiter.store.write(state, new_state, report_versions, entry))
+    state = deps.arbiter.flush_outbox(state)
+    members = membership.remove_terminated(state, (node.instance_id,))
+    deps.arbiter.discovery.save_membership(state, members)
+    return {"outcome": "removed", "message": message}
 
 
-def leave(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """The history stays, and the next per-minute check closes the alerts."""
-    now = deps.arbiter.clock()
-    cluster, gone = fields.name("cluster", "the cluster"), fields.names("gone")
-    is_dry, author = fields.flag("dry_run"), fields.author()
-    fields.complete()
-    snapshot = deps.arbiter.store.read(cluster)
-    if snapshot is None or snapshot.is_empty:
-        return {"outcome": "ok", "known": False, "message": f"nothing is known of {cluster}"}
-    _refuse_while_needed(snapshot, gone, now)
-    if is_dry:
-        return {"outcome": "ok", "known": True, "message": f"{cluster} can leave"}
-    snapshot = deps.arbiter.flush_outbox(snapshot)
-    if silences := deps.fleet.read_last_check(cluster).silences:
-        deps.fleet.save_silences(cluster, dict.fromkeys(silences, 0))
-    cleared = snapshot.cleared(secrets.token_hex(4))
-    if isinstance(deps.arbiter.store.write(snapshot, cleared), Conflict):
-        raise ConflictError("the state changed meanwhile and nothing was done; ask again")
-    sentence = f"{cluster} has left the arbiter"
-    facts = HistoryFacts(by=fields.by)
-    entry = history.build_entry(snapshot, None, now, "leave", sentence + author, facts=facts)
+def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Deregister a cluster from the arbiter by clearing its nodes, addresses, pause and silences.
+
+    The history is kept. The next scheduled health check resolves the cluster's open alerts.
+
+    Request fields:
+        gone: The names or instance IDs of nodes that have stopped reporting and, according to the
+            operator, no longer need the arbiter. Optional.
+        dry_run: If true, only check whether the cluster can leave.
+
+    Returns:
+        `outcome`, `message` and `known`, which is False if the cluster was not registered. The
+        outcome is "removed" if the state was cleared, and "ok" if nothing was changed.
+
+    Raises:
+        RefusedError: A node may still depend on the arbiter.
+    """
+    now_ms = deps.arbiter.clock()
+    cluster_id = payload.read_name("cluster", "a cluster name")
+    retired_nodes = payload.read_names("gone")
+    is_dry_run = payload.read_bool("dry_run")
+    audit_suffix = payload.read_audit_suffix()
+    payload.validate()
+    state = deps.arbiter.store.read(cluster_id)
+    if state is None or state.is_empty:
+        return {"outcome": "ok", "known": False, "message": f"{cluster_id} is not registered"}
+    _check_all_nodes_left(state, retired_nodes, now_ms)
+    if is_dry_run:
+        return {"outcome": "ok", "known": True, "message": f"{cluster_id} can leave"}
+    state = deps.arbiter.flush_outbox(state)
+    if silences := deps.fleet.read_last_check(cluster_id).silences:
+        deps.fleet.save_silences(cluster_id, dict.fromkeys(silences, 0))
+    # The new random ID lets the agents detect that the state was reset if the cluster joins again.
+    empty_state = state.cleared(secrets.token_hex(4))
+    if isinstance(deps.arbiter.store.write(state, empty_state), Conflict):
+        raise ConflictError("the state changed concurrently and nothing was done; try again")
+    message = f"{cluster_id} has left the arbiter"
+    facts = HistoryFacts(by=payload.operator)
+    entry = history.build_entry(state, None, now_ms, "leave", message + audit_suffix, facts=facts)
     deps.arbiter.write_history([entry])
-    return {"outcome": "removed", "known": True, "message": sentence}
+    return {"outcome": "removed", "known": True, "message": message}
 
 
-def ends_at_ms(fields: Payload, now_ms: int, most_days: int) -> int:
-    """When a pause or a silence ends: in so many `minutes`, or at a time with its zone."""
-    has_until, has_minutes = fields.has("until"), fields.has("minutes")
+def _read_end_time_ms(payload: Payload, now_ms: int, max_days: int) -> int:
+    """Return the end time of a pause or silence, from the request field `minutes` or `until`.
+
+    Exactly one of the two fields is required, and the end must be within the next `max_days` days.
+    Otherwise, this function records an error in the payload, and the result must not be used.
+    """
+    has_until, has_minutes = payload.has_field("until"), payload.has_field("minutes")
     if not has_until:
-        return now_ms + 60_000 * fields.whole("minutes", 1, most_days * 24 * 60)
+        return now_ms + 60_000 * payload.read_int("minutes", 1, max_days * 24 * 60)
     if has_minutes:
-        fields.wrong("until is given beside minutes: only one can say when it ends")
+        payload.add_error("specify either until or minutes, not both")
         return now_ms
-    prefix = f"until is {format_untrusted(fields.payload['until'])}"
+    prefix = f"until is {format_untrusted(payload.event['until'])}"
     try:
-        at = datetime.fromisoformat(fields.payload["until"])
+        until = datetime.fromisoformat(payload.event["until"])
     except (TypeError, ValueError):
-        at = None
-    if at is None or at.tzinfo is None:
-        lack = ", which has no zone" if at else ""
-        fields.wrong(f"{prefix}{lack}: it is a time like {A_TIME}")
+        until = None
+    if until is None or until.tzinfo is None:
+        detail = ", which has no time zone" if until else ""
+        payload.add_error(f"{prefix}{detail}: expected a time such as {EXAMPLE_TIME}")
         return now_ms
-    until_ms = int(at.timestamp() * 1000)
+    until_ms = int(until.timestamp() * 1000)
     if until_ms <= now_ms:
-        fields.wrong(f"{prefix}, which is past: it is {format_timestamp(now_ms)} now")
-    elif until_ms > now_ms + most_days * DAY_MS:
-        fields.wrong(f"{prefix}, which is more than {most_days} days ahead")
+        payload.add_error(f"{prefix}, which is in the past: it is now {format_timestamp(now_ms)}")
+    elif until_ms > now_ms + max_days * DAY_MS:
+        payload.add_error(f"{prefix}, which is more than {max_days} days ahead")
     return until_ms
 
 
-def paused(snapshot: ClusterState) -> str:
-    """Until when a cluster is paused, by whom, and which pause that one replaced."""
-    said = [snapshot.paused_by] if snapshot.paused_by else []
-    said += [f"before it was paused {snapshot.replaced_pause}"] if snapshot.replaced_pause else []
-    until = format_timestamp(snapshot.paused_until_ms)
-    return f"{snapshot.cluster_id} is paused until {until}{_in_brackets('; '.join(said))}"
+def _describe_pause(state: ClusterState) -> str:
+    """Return a sentence with the current pause's end time, its author and the pause it replaced."""
+    notes = [state.paused_by] if state.paused_by else []
+    notes += [f"previously paused {state.replaced_pause}"] if state.replaced_pause else []
+    until = format_timestamp(state.paused_until_ms)
+    return f"{state.cluster_id} is paused until {until}{format_suffix('; '.join(notes))}"
 
 
-def _in_brackets(said: str) -> str:
-    return f" ({said})" if said else ""
+def _check_all_nodes_left(state: ClusterState, retired_nodes: Collection[str], now_ms: int) -> None:
+    """Check that no node of the cluster depends on the arbiter anymore.
 
+    A node that has stopped reporting may still be running Pacemaker. A node therefore counts as
+    having left only if its agent reported that it left, EC2 reported that the instance was
+    terminated, or the node has stopped reporting and the operator listed it in `retired_nodes`.
 
-def _refuse_while_needed(snapshot: ClusterState, gone: Collection[str], now_ms: int) -> None:
-    """Silence is not evidence: a node has left when its agent, EC2 or the operator says so."""
-    holders = {address.holder for address in snapshot.addresses.values()}
-    nodes = sorted(snapshot.nodes.values(), key=lambda n: (n.instance_id not in holders, n.name))
-    nodes = [n for n in nodes if not liveness.has_left(n)]
-    nodes = [n for n in nodes if liveness.shutdown_state(n) != "terminated"]
-    if heard := [node.name for node in nodes if liveness.is_fresh(node, now_ms)]:
+    Raises:
+        RefusedError: A node has not left. The message lists the active nodes first.
+    """
+    holders = {address.holder for address in state.addresses.values()}
+    nodes = [node for node in state.nodes.values() if not liveness.has_left(node)]
+    nodes = [node for node in nodes if liveness.shutdown_state(node) != "terminated"]
+    nodes.sort(key=lambda node: (node.instance_id not in holders, node.name))
+    if reporting := [node.name for node in nodes if liveness.is_fresh(node, now_ms)]:
         raise RefusedError(
-            f"the agent still reports on {join_names(heard)}. Type on {', then on '.join(heard)}: "
-            f"{_ON_NODES}"
+            f"the agent is still reporting on {join_names(reporting)}. "
+            f"Run on {', then on '.join(reporting)}: {AGENT_LEAVE_COMMAND}"
         )
-    if silent := [n.name for n in nodes if n.name not in gone and n.instance_id not in gone]:
+    nodes = [node for node in nodes if node.instance_id not in retired_nodes]
+    if names := [node.name for node in nodes if node.name not in retired_nodes]:
+        options = " ".join(f"--gone {name}" for name in names)
         raise RefusedError(
-            f"Pacemaker on {join_names(silent)} may still need the arbiter: the agent is silent, "
-            f"and has not said that it left. Type there: {_ON_NODES}. If you have done so, or a "
-            f"node is gone permanently, add: {' '.join(f'--gone {name}' for name in silent)}"
+            f"Pacemaker on {join_names(names)} may still need the arbiter: the agent stopped "
+            f"reporting without confirming that it left. Run there: {AGENT_LEAVE_COMMAND}. "
+            f"If you have already done so, or a node is permanently offline, add: {options}"
         )

@@ -1,8 +1,24 @@
-"""The actions that move a floating IP: `failover`, `switchover`, `cancel` and `move-ip`.
+"""The API actions that move a floating IP: `failover`, `switchover`, `cancel` and `move-ip`.
 
 `failover` and `switchover` are two names for one action. A request that cannot succeed is refused
 before any service stops. An accepted request is saved in the state before anything acts on it.
 The function then waits for the outcome, so that the caller does not have to poll.
+
+Every action requires the request field `cluster`. The field `resource` selects a floating IP by its
+Pacemaker resource, and is optional if the cluster has only one IP or the resource is named `eip`.
+The optional fields `by` (the operator's name) and `reason` are recorded in the cluster's history.
+
+Terms:
+    arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
+    agent: The daemon on each node that sends status reports to the arbiter.
+    holder: The active node, which is the node that a floating IP is assigned to.
+    claim: A node's report that it is starting or running the service, and so needs the IP.
+    grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
+    group: The floating IPs of one Pacemaker resource group, which always move together.
+    failover request: A stored request that asks the target node's agent to have Pacemaker start
+        the service there. The request is pending until it succeeds, fails, expires or is canceled.
+    reconcile: To evaluate the rules on a cluster's state and apply their decisions.
+    context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
 """
 
 from __future__ import annotations
@@ -41,320 +57,471 @@ from eip_arbiter.health import readiness
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 
-ORDER_MS = 600_000
-"""The longest that Pacemaker may be at work for an order: a large database stops for minutes."""
+REQUEST_TIMEOUT_MS = 600_000
+"""How long a failover request can stay pending. A large database can take minutes to stop."""
 
-WAIT_SECONDS = 15
-FORCED_DRY_RUN_MS = 5_000
-"""A forced request starts no dry run later than this, so that a slow EC2 cannot use up its time."""
+MAX_WAIT_SECONDS = 15
+"""The longest and default wait for a failover's outcome. It must fit in the function's timeout."""
 
-LOOK_SECONDS = 0.25
-LINES = 40
-"""Enough for the five orders that are remembered, with their moves."""
+FORCED_DRY_RUN_CUTOFF_MS = 5_000
+"""After this long, a forced request skips its remaining EC2 dry runs.
 
+Otherwise, slow responses from EC2 could make the function time out before the request is saved.
+"""
 
-def request_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Has the target's Pacemaker take the service over, and says what became of it.
+POLL_INTERVAL_SECONDS = 0.25
+"""The delay between reads of the state while the function waits for a failover's outcome."""
 
-    Idempotent by request id: asked again, it only waits for the first one.
-    """
-    holder = fields.name("active_node", "the node that holds the address", "")
-    order_id = fields.name("request_id", "this order", fields.invocation_id)
-    wait_ms = 1000 * fields.whole("wait_seconds", 0, WAIT_SECONDS, WAIT_SECONDS)
-    wish = _MoveRequest.read(deps.arbiter, fields)
-    case = wish.case
-    times = case.now_ms, case.now_ms + ORDER_MS
-    wanted = FailoverRequest(
-        order_id, wish.target.instance_id, wish.force, *times, case.address.holder or ""
-    )
-    if not _is_known(case, wanted):
-        _refuse_order(wish, holder)
-        _ask_ec2(deps.arbiter, wish)
-        if wish.dry_run:
-            lifts = f"lift the bans, failures and standby of {wish.target.name}, start the service"
-            first = f"{lifts} there, and " if wish.force else ""
-            return wish.answer_dry_run(f"Pacemaker would {first}move {wish.route}")
-        try:
-            after = _accept(deps.arbiter, fields.verb, wish, wanted)
-        except StoreError as error:
-            sentence = (
-                f"order {order_id} may or may not have been accepted ({error}); ask again with "
-                f"request_id {order_id}, which does it once at the most, or ask `status`"
-            )
-            deps.arbiter.telemetry.error(
-                "Failover request outcome is unknown",
-                cluster=case.state.cluster_id,
-                request=order_id,
-                error=str(error),
-            )
-            return {**wish.answer("unknown", sentence), "request": order_id}
-        case = RuleContext(after, case.address, case.policy, case.now_ms)
-    elif wish.dry_run:
-        return wish.answer("would-not-move", f"order {order_id} was given before")
-    outcome = _wait_for_outcome(deps, case, wanted, case.now_ms + wait_ms)
-    return {**outcome, "request": order_id, "to": wish.target.name}
+MAX_SEARCHED_ENTRIES = 40
+"""How many history entries are searched for the outcome of a failover request.
 
+This is enough for the last five requests, which the state remembers, and their moves.
+"""
 
-def cancel(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Takes back the order that stands for an address."""
-    meant, author = fields.name("request", "the order, by its request_id", ""), fields.author()
-    case = _case(deps.arbiter, fields)
-    standing, it = case.request_address.request, describe_address(case.address)
-    if standing is None:
-        raise RefusedError(f"no order stands for {it}; `history` says what became of the last one")
-    if meant and meant != standing.id:
-        raise RefusedError(f"the order that stands for {it} is {standing.id}, not {meant}")
-    reason = "it is cancelled"
-    said = f"order {standing.id} ends: {reason}"
-    facts = HistoryFacts(
-        ended_request_id=standing.id,
-        request_outcome=RequestOutcome.CANCELED,
-        by=fields.by,
-        reason=reason + author,
-    )
-    written = deps.arbiter.write_request(case, None, "cancel", said + author, facts)
-    deps.arbiter.reconcile_after_command(require_committed(written))
-    follows = "if Pacemaker is already moving the service, the address follows it"
-    follows += " after `resume`" if case.is_paused else ""
-    return {"outcome": "canceled", "request": standing.id, "message": f"{said}; {follows}"}
-
-
-def move_ip(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Moves the address alone, for a service outside Pacemaker. The rules go on as ever."""
-    wish = _MoveRequest.read(deps.arbiter, fields)
-    snapshot, target = wish.case.state, wish.target
-    for address in wish.case.group:
-        _refuse_move(wish.case.for_address(address), wish)
-    _ask_ec2(deps.arbiter, wish)
-    if wish.dry_run:
-        return wish.answer_dry_run(f"EC2 would move {wish.route}")
-    resources = [address.resource for address in wish.case.group]
-    for resource in resources:
-        address, before = find_address(snapshot, resource), snapshot
-        # Another function may have begun to move it while the one before it was moved.
-        case = RuleContext(snapshot, address, deps.arbiter.policy, deps.arbiter.clock())
-        _refuse_move(case, wish)
-        facts = replace(replace(wish, case=case).facts, reason=f"by hand{wish.author}")
-        sentence = f"{target.name} gets {describe_address(address)} under term {address.term + 1}"
-        grant = Grant(
-            MANUAL_RULE, f"{sentence}: {facts.reason}", (), target.instance_id, facts=facts
-        )
-        snapshot = deps.arbiter.commit(snapshot, address, grant)
-        deps.arbiter.notifier.flush()
-        if snapshot is before:
-            raise ConflictError(
-                f"the state changed before {describe_address(address)} was moved; ask again"
-            )
-    moved = [find_address(snapshot, resource) for resource in resources]
-    is_done = all((a.holder, a.phase) == (target.instance_id, Phase.SETTLED) for a in moved)
-    where = "; ".join(describe_placement(snapshot, address) for address in moved)
-    return wish.answer("moved" if is_done else "accepted", where)
+FORCE_HINT = "use `force` to override"
+"""The remediation for a refusal that `force` overrides."""
 
 
 @dataclass(frozen=True)
-class _MoveRequest:
-    """What an order and a move by hand both say."""
+class _Move:
+    """The validated parameters of a `failover` or `move-ip` action.
 
-    case: RuleContext
+    Attributes:
+        context: The floating IP to move, and the cluster's state when the request arrived.
+        target: The node to move the IP to.
+        force: True to allow a target that automatic failover would skip.
+        dry_run: True to run only the checks.
+        audit_suffix: Who asked and why, in parentheses, to append to history messages. May be "".
+        operator: The operator's name, or "" if the request has none.
+    """
+
+    context: RuleContext
     target: Node
     force: bool
     dry_run: bool
-    author: str
-    by: str
+    audit_suffix: str
+    operator: str
 
     @classmethod
-    def read(cls, arbiter: Arbiter, fields: Payload) -> _MoveRequest:
-        name = fields.name("target", "the node that is to get the address")
-        rest = fields.flag("force"), fields.flag("dry_run"), fields.author(), fields.by
-        case = _case(arbiter, fields)
-        return cls(case, find_node(case.state, name), *rest)
+    def from_payload(cls, arbiter: Arbiter, payload: Payload) -> _Move:
+        """Read the fields that both actions share, validate the request and load the cluster."""
+        target_name = payload.read_name("target", "the node to move the address to")
+        force, dry_run = payload.read_bool("force"), payload.read_bool("dry_run")
+        audit_suffix = payload.read_audit_suffix()
+        context = _load_context(arbiter, payload)
+        target = find_node(context.state, target_name)
+        return cls(context, target, force, dry_run, audit_suffix, payload.operator)
 
     @property
-    def route(self) -> str:
-        addresses = " and ".join(map(describe_address, self.case.group))
-        source = self.case.node_name(self.case.address.holder)
+    def description(self) -> str:
+        """Return text such as "203.0.113.10 (eip) from n1 to n2", with every IP of the group."""
+        addresses = " and ".join(map(describe_address, self.context.group))
+        source = self.context.node_name(self.context.address.holder)
         return f"{addresses} from {source} to {self.target.name}"
 
     @property
     def facts(self) -> HistoryFacts:
-        holder = self.case.address.holder
-        previous_node = self.case.node_name(holder) if holder else ""
-        return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.by)
+        """Return the target, the current active node and the operator, for a history entry."""
+        holder = self.context.address.holder
+        previous_node = self.context.node_name(holder) if holder else ""
+        return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.operator)
 
-    def answer(self, outcome: str, sentence: str) -> dict[str, Any]:
-        return {"outcome": outcome, "to": self.target.name, "message": sentence}
+    def build_response(self, outcome: str, message: str) -> dict[str, Any]:
+        """Return an API response that includes the target node's name."""
+        return {"outcome": outcome, "to": self.target.name, "message": message}
 
-    def answer_dry_run(self, plan: str) -> dict[str, Any]:
-        return {**self.answer("would-move", f"{plan}; nothing was done"), "plan": plan}
-
-
-def _case(arbiter: Arbiter, fields: Payload) -> RuleContext:
-    """Reads the last fields of a request, and the state of the address that they name."""
-    resource = fields.name("resource", "Pacemaker's resource", "")
-    snapshot = load_cluster(arbiter.store, fields)
-    return RuleContext(snapshot, find_address(snapshot, resource), arbiter.policy, arbiter.clock())
+    def build_dry_run_response(self, plan: str) -> dict[str, Any]:
+        """Return the response to a successful dry run. `plan` describes what would happen."""
+        return {**self.build_response("would-move", f"{plan}; nothing was done"), "plan": plan}
 
 
-def _is_known(case: RuleContext, wanted: FailoverRequest) -> bool:
-    """Whether this very order was given before; refuses another one under its id."""
-    marks = [mark for address in case.group for mark in address.ended_requests]
-    marks += [address.request.fingerprint for address in case.group if address.request]
-    is_id_used = any(mark.startswith(fingerprint_prefix(wanted.id)) for mark in marks)
-    if is_id_used and wanted.fingerprint not in marks:
+def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Have Pacemaker move the service and its floating IPs to a node, and wait for the outcome.
+
+    The action is idempotent: a repeated `request_id` only waits for the original request.
+
+    Request fields:
+        target: The name or instance ID of the node to move to. Required.
+        active_node: If given, the request is refused unless this node currently has the IP.
+        request_id: The ID of the failover request. The default is Lambda's request ID.
+        wait_seconds: How long to wait for the outcome. The default is `MAX_WAIT_SECONDS`.
+        force: If true, allow a target that automatic failover would skip. The target's agent first
+            clears the node's Pacemaker bans, failures and standby mode.
+        dry_run: If true, only check whether the request would be accepted.
+
+    Returns:
+        `outcome`, `message`, `to` (the target's name) and, except in a dry run, `request` (the ID).
+        The outcome is one of:
+
+        - "moved": The target runs the service and has the IP.
+        - "accepted": The request is still pending. The response also has `progress`.
+        - "ended": The request failed, timed out, or was canceled or replaced.
+        - "unknown": DynamoDB did not confirm the write, or the outcome is not in the history.
+        - "would-move": The dry run succeeded. The response also has `plan`.
+        - "would-not-move": The dry run repeats a request that was already submitted.
+
+    Raises:
+        RefusedError: The request is invalid, or the target cannot take over.
+    """
+    expected_holder = payload.read_name("active_node", "the node that has the address", "")
+    request_id = payload.read_name("request_id", "an ID for this request", payload.invocation_id)
+    wait_ms = 1000 * payload.read_int("wait_seconds", 0, MAX_WAIT_SECONDS, MAX_WAIT_SECONDS)
+    move = _Move.from_payload(deps.arbiter, payload)
+    context = move.context
+    request = FailoverRequest(
+        id=request_id,
+        target=move.target.instance_id,
+        force=move.force,
+        issued_at_ms=context.now_ms,
+        until_ms=context.now_ms + REQUEST_TIMEOUT_MS,
+        previous_holder=context.address.holder or "",
+    )
+    if not _is_duplicate(context, request):
+        _check_failover(move, expected_holder)
+        _check_ec2_dry_run(deps.arbiter, move)
+        if move.dry_run:
+            cleanup = f"clear the bans, failures and standby mode of {move.target.name}"
+            forced_steps = f"{cleanup}, start the service there, and " if move.force else ""
+            plan = f"Pacemaker would {forced_steps}move {move.description}"
+            return move.build_dry_run_response(plan)
+        try:
+            new_state = _save_request(deps.arbiter, payload.action, move, request)
+        except StoreError as error:
+            message = (
+                f"failover request {request_id} may or may not have been accepted ({error}); "
+                f"check `status`, or retry with request_id {request_id}, which runs at most once"
+            )
+            deps.arbiter.telemetry.error(
+                "Failover request outcome is unknown",
+                cluster=context.state.cluster_id,
+                request=request_id,
+                error=str(error),
+            )
+            return {**move.build_response("unknown", message), "request": request_id}
+        context = replace(context, state=new_state)
+    elif move.dry_run:
+        message = f"failover request {request_id} was already submitted"
+        return move.build_response("would-not-move", message)
+    response = _wait_for_outcome(deps, context, request, context.now_ms + wait_ms)
+    return {**response, "request": request_id, "to": move.target.name}
+
+
+def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Cancel the pending failover request of a floating IP.
+
+    Canceling does not stop Pacemaker if it has already begun to move the service.
+
+    Request fields:
+        request: If given, the action is refused unless the pending request has this ID.
+
+    Returns:
+        `outcome` ("canceled"), `request` (the ID of the canceled request) and `message`.
+
+    Raises:
+        RefusedError: The request is invalid, or no matching failover request is pending.
+    """
+    expected_id = payload.read_name("request", "the ID of a failover request", "")
+    audit_suffix = payload.read_audit_suffix()
+    context = _load_context(deps.arbiter, payload)
+    pending = context.request_address.request
+    label = describe_address(context.address)
+    if pending is None:
+        hint = "see `history` for the outcome of the last request"
+        raise RefusedError(f"no failover request is pending for {label}; {hint}")
+    if expected_id and expected_id != pending.id:
+        raise RefusedError(f"the pending request for {label} is {pending.id}, not {expected_id}")
+    reason = "it was canceled"
+    message = f"failover request {pending.id} ended: {reason}"
+    facts = HistoryFacts(
+        ended_request_id=pending.id,
+        request_outcome=RequestOutcome.CANCELED,
+        by=payload.operator,
+        reason=reason + audit_suffix,
+    )
+    outcome = deps.arbiter.write_request(context, None, "cancel", message + audit_suffix, facts)
+    deps.arbiter.reconcile_after_command(require_committed(outcome))
+    message += "; if Pacemaker is already moving the service, the address follows it"
+    message += " after `resume`" if context.is_paused else ""
+    return {"outcome": "canceled", "request": pending.id, "message": message}
+
+
+def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Move a floating IP and the rest of its group to a node without involving Pacemaker.
+
+    This action is for a service that was started outside Pacemaker. The arbiter's rules still apply
+    afterward, so a later claim by another node can move the IP again.
+
+    Request fields:
+        target: The name or instance ID of the node to move to. Required.
+        force: If true, allow a target that automatic failover would skip.
+        dry_run: If true, only check whether the move would be accepted.
+
+    Returns:
+        `outcome`, `message` and `to` (the target's name). The outcome is "moved" if EC2 confirmed
+        the move, and "accepted" if the move is saved but not complete. A successful dry run has the
+        outcome "would-move" and the additional field `plan`.
+
+    Raises:
+        RefusedError: The request is invalid, or the IP cannot be moved to the target now.
+    """
+    move = _Move.from_payload(deps.arbiter, payload)
+    state, target = move.context.state, move.target
+    for address in move.context.group:
+        _check_manual_move(move.context.for_address(address), move)
+    _check_ec2_dry_run(deps.arbiter, move)
+    if move.dry_run:
+        return move.build_dry_run_response(f"EC2 would move {move.description}")
+    resources = [address.resource for address in move.context.group]
+    for resource in resources:
+        address = find_address(state, resource)
+        label = describe_address(address)
+        # Check again, because another invocation may have started to move this IP while the
+        # previous IP of the group was being moved.
+        context = RuleContext(state, address, deps.arbiter.policy, deps.arbiter.clock())
+        _check_manual_move(context, move)
+        reason = f"moved manually{move.audit_suffix}"
+        facts = replace(replace(move, context=context).facts, reason=reason)
+        message = f"{target.name} gets {label} under term {address.term + 1}: {reason}"
+        grant = Grant(MANUAL_RULE, message, (), target.instance_id, facts=facts)
+        state = deps.arbiter.commit(state, address, grant)
+        deps.arbiter.notifier.flush()
+        # After a write conflict, `commit` returns the same state object that it was given.
+        if state is context.state:
+            raise ConflictError(f"the state changed before {label} was moved; try again")
+    addresses = [find_address(state, resource) for resource in resources]
+    is_done = all(ip.holder == target.instance_id and ip.phase is Phase.SETTLED for ip in addresses)
+    message = "; ".join(describe_placement(state, address) for address in addresses)
+    return move.build_response("moved" if is_done else "accepted", message)
+
+
+def _load_context(arbiter: Arbiter, payload: Payload) -> RuleContext:
+    """Validate the request, and return the context of the IP that `cluster` and `resource` select.
+
+    The caller must read all other fields first, because validation rejects unread fields.
+    """
+    resource = payload.read_name("resource", "a Pacemaker resource name", "")
+    state = load_cluster(arbiter.store, payload)
+    return RuleContext(state, find_address(state, resource), arbiter.policy, arbiter.clock())
+
+
+def _is_duplicate(context: RuleContext, request: FailoverRequest) -> bool:
+    """Return True if an identical failover request is pending or ended recently.
+
+    Requests are compared by fingerprint, which is a hash of the ID followed by a hash of the target
+    and the `force` flag. The state keeps the fingerprints of the last few requests.
+
+    Raises:
+        RefusedError: The ID was already used with a different target or `force` flag.
+    """
+    fingerprints = [ended for address in context.group for ended in address.ended_requests]
+    fingerprints += [address.request.fingerprint for address in context.group if address.request]
+    id_hash = fingerprint_prefix(request.id)
+    is_id_used = any(fingerprint.startswith(id_hash) for fingerprint in fingerprints)
+    if is_id_used and request.fingerprint not in fingerprints:
         raise RefusedError(
-            f"request_id {wanted.id} was given to another order of "
-            f"{describe_address(case.address)}: it only repeats the same target and force, "
-            "so give this order an id of its own"
+            f"request_id {request.id} was already used for {describe_address(context.address)} "
+            "with a different target or force setting; use a new request_id"
         )
-    return wanted.fingerprint in marks
+    return request.fingerprint in fingerprints
 
 
-def _refuse_order(wish: _MoveRequest, holder: str) -> None:
-    case, target = wish.case, wish.target
-    held_by = case.node_name(case.address.holder)
-    if holder not in ("", held_by, case.address.holder):
-        raise RefusedError(f"{held_by} holds {describe_address(case.address)}, not {holder}")
-    if rules.is_group_served_by(case, target) and case.request_address.request is None:
-        raise RefusedError(f"{target.name} holds {case.address.ip} already")
-    refusal = rules.target_refusal_reason(case, target, force=True)
-    if why := refusal or readiness.unreachable_reason(case, target):
-        way = "if the service runs there without Pacemaker, `move-ip` brings the address"
-        raise RefusedError(f"{target.name} {why}, so it cannot take over; {way}")
-    # The ban for a refused start is ours, and the order ends it.
-    is_refused = any(target.instance_id in address.replies for address in case.group)
-    for each in () if wish.force else map(case.for_address, case.group):
-        stopped = None if is_refused else readiness.cannot_run_reason(each, target)
-        if why := rules.target_refusal_reason(each, target, force=False) or stopped:
-            hint = "`force` tries to overcome that"
-            raise RefusedError(f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint=hint)
+def _check_failover(move: _Move, expected_holder: str) -> None:
+    """Check, based on the nodes' latest reports, that the target can take over the service.
+
+    Args:
+        move: The requested failover.
+        expected_holder: The name or instance ID of the node that must have the IP, or "" for any.
+
+    Raises:
+        RefusedError: A check failed. The code is `FORCE_REQUIRED` if `force` overrides the check.
+    """
+    context, target, address = move.context, move.target, move.context.address
+    holder_name = context.node_name(address.holder)
+    if expected_holder not in ("", holder_name, address.holder):
+        raise RefusedError(f"{holder_name} has {describe_address(address)}, not {expected_holder}")
+    # A request for the active node is allowed if it replaces a pending request.
+    if rules.is_group_served_by(context, target) and context.request_address.request is None:
+        raise RefusedError(f"{target.name} already has {address.ip}")
+    # First, check the conditions that even `force` cannot override.
+    refusal = rules.target_refusal_reason(context, target, force=True)
+    if reason := refusal or readiness.unreachable_reason(context, target):
+        hint = "if the service runs there without Pacemaker, use `move-ip` to move the address"
+        raise RefusedError(f"{target.name} {reason}, so it cannot take over; {hint}")
+    if move.force:
+        return
+    # If the arbiter refused the target's last claim, the target's Pacemaker reports that it cannot
+    # run the service. Ignore that report, because the failover request lifts that ban.
+    was_claim_refused = any(target.instance_id in ip.replies for ip in context.group)
+    for ip_context in map(context.for_address, context.group):
+        cannot_run = None if was_claim_refused else readiness.cannot_run_reason(ip_context, target)
+        if reason := rules.target_refusal_reason(ip_context, target, force=False) or cannot_run:
+            message = f"{target.name} {reason}"
+            raise RefusedError(message, RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
 
 
-def _refuse_move(case: RuleContext, wish: _MoveRequest) -> None:
-    target, it = wish.target, describe_address(case.address)
-    for node in case.state.verified_nodes.values():
-        if node is not target and case.is_claiming(node):
-            raise RefusedError(f"{node.name} runs the service and would take {it} back: `failover`")
-    if case.address.request:
-        raise RefusedError(f"order {case.address.request.id} stands for {it}: `cancel` it first")
-    if case.is_moving_before_deadline:
-        raise RefusedError(f"{it} is being moved; ask again in some seconds")
-    if lacks := target.interface_problem(case.address.private_ip_index):
-        raise RefusedError(f"{it} cannot come to {target.name}, which {lacks}")
-    gone = liveness.shutdown_state(target)
-    why = f"is {gone}, says EC2" if gone else case.unsuitable_reason(target)
-    if why and not wish.force:
-        hint = "`force` moves it all the same"
-        raise RefusedError(f"{target.name} {why}", RefusalCode.FORCE_REQUIRED, hint=hint)
+def _check_manual_move(context: RuleContext, move: _Move) -> None:
+    """Check that `move-ip` can move one IP of the group, `context.address`, to the target.
+
+    Raises:
+        RefusedError: A check failed. The code is `FORCE_REQUIRED` if `force` overrides the check.
+    """
+    target, label = move.target, describe_address(context.address)
+    for node in context.state.verified_nodes.values():
+        if node is not target and context.is_claiming(node):
+            hint = "use `failover` instead"
+            raise RefusedError(f"{node.name} runs the service and would take {label} back; {hint}")
+    if pending := context.address.request:
+        hint = "`cancel` it first"
+        raise RefusedError(f"failover request {pending.id} is pending for {label}; {hint}")
+    if context.is_moving_before_deadline:
+        raise RefusedError(f"{label} is being moved; try again in a few seconds")
+    if problem := target.interface_problem(context.address.private_ip_index):
+        raise RefusedError(f"cannot move {label} to {target.name}, which {problem}")
+    ec2_state = liveness.shutdown_state(target)
+    reason = f"is {ec2_state} according to EC2" if ec2_state else context.unsuitable_reason(target)
+    if reason and not move.force:
+        raise RefusedError(f"{target.name} {reason}", RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
 
 
-def _ask_ec2(arbiter: Arbiter, wish: _MoveRequest) -> None:
-    """Check with a dry run that EC2 would move each address of the group to the target.
+def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:
+    """Check with a dry run that EC2 would move each IP of the group to the target.
 
-    Operators force a failover when AWS has problems, so `force` proceeds if a dry run gets no
-    definite response. It does not override a refusal, because the service would stop for nothing.
+    Operators force a failover when AWS has problems, so a forced request proceeds if a dry run gets
+    no definite response. `force` does not override a definite refusal by EC2, because the service
+    would then stop on the active node without being reachable on the target.
 
     Raises:
         RefusedError: EC2 would refuse a move, or gave no definite response and `force` is not set.
     """
-    target = wish.target
-    for address in wish.case.group:
+    target = move.target
+    for address in move.context.group:
+        description = f"{describe_address(address)} to {target.name}"
+        # An Elastic IP maps to the interface's private IP at this index. The index is None for an
+        # overlay IP, which route tables send to the interface as a whole.
         index = address.private_ip_index
-        lacks = target.interface_problem(index)
-        code = f"it {lacks}" if lacks and index is None else None
-        # Pacemaker may bring a missing private address along, which only a person can know.
-        private_ip = target.private_ip(0 if lacks else index)
-        is_out_of_time = wish.force and arbiter.clock() - wish.case.now_ms > FORCED_DRY_RUN_MS
+        problem = target.interface_problem(index)
+        refusal = f"it {problem}" if problem and index is None else None
+        # If the target lacks the private IP, test its primary private IP instead. Pacemaker may
+        # move the missing private IP along with the service, which only the operator can know.
+        private_ip = target.private_ip(0 if problem else index)
+        elapsed_ms = arbiter.clock() - move.context.now_ms if move.force else 0
         try:
-            if not code and not is_out_of_time:
-                code = arbiter.providers[address.kind].dry_run(
-                    address.allocation_id,
-                    target.interface_id,
-                    private_ip,
-                    target.instance_id_if_unambiguous,
+            if not refusal and elapsed_ms <= FORCED_DRY_RUN_CUTOFF_MS:
+                instance_id = target.instance_id_if_unambiguous
+                refusal = arbiter.providers[address.kind].dry_run(
+                    address.allocation_id, target.interface_id, private_ip, instance_id
                 )
         except Ec2Error as error:
             if error.is_permanent:
-                code = error.code
-            elif not wish.force:
+                refusal = error.code
+            elif not move.force:
                 raise RefusedError(
-                    "EC2 gave no definite response to a dry run of moving "
-                    f"{describe_address(address)} to {target.name}: {error.code}",
+                    f"EC2 gave no definite response to a dry run of moving {description}: "
+                    f"{error.code}",
                     RefusalCode.DRY_RUN_INCONCLUSIVE,
                     hint="nothing was done. Try again, or use `force`",
                 ) from error
-        if code:
-            said = f"EC2 would not move {describe_address(address)} to {target.name}: {code}"
-            raise RefusedError(f"{said}; nothing was done, `doctor` says more")
+        if refusal:
+            hint = "nothing was done. Use `doctor` for details"
+            raise RefusedError(f"EC2 would not move {description}: {refusal}; {hint}")
 
 
-def _accept(
-    arbiter: Arbiter, action: str, wish: _MoveRequest, wanted: FailoverRequest
+def _save_request(
+    arbiter: Arbiter, action: str, move: _Move, request: FailoverRequest
 ) -> ClusterState:
-    """Write a failover request, which replaces any pending request, and apply the rules."""
-    facts = replace(wish.facts, request_id=wanted.id)
-    text = f"order {wanted.id} is accepted: {wish.route}{', forced' if wanted.force else ''}"
-    if pending := wish.case.request_address.request:
-        reason = f"{wanted.id} replaces it"
-        text += f"; order {pending.id} ends: {reason}"
+    """Save a failover request in place of any pending request, reconcile, and return the new state.
+
+    `action` is "failover" or "switchover", and is recorded in the history.
+
+    Raises:
+        ConflictError: The state changed after it was read, so the request was not saved.
+        StoreError: DynamoDB did not confirm the write, so the request may have been saved.
+    """
+    facts = replace(move.facts, request_id=request.id)
+    message = f"failover request {request.id} was accepted: {move.description}"
+    message += ", forced" if request.force else ""
+    if pending := move.context.request_address.request:
+        reason = f"it was replaced by {request.id}"
+        message += f"; failover request {pending.id} ended: {reason}"
         facts = replace(
             facts,
             ended_request_id=pending.id,
             request_outcome=RequestOutcome.REPLACED,
-            reason=reason + wish.author,
+            reason=reason + move.audit_suffix,
         )
-    written = arbiter.write_request(wish.case, wanted, action, text + wish.author, facts)
-    return arbiter.reconcile_after_command(require_committed(written))
+    message += move.audit_suffix
+    outcome = arbiter.write_request(move.context, request, action, message, facts)
+    return arbiter.reconcile_after_command(require_committed(outcome))
 
 
 def _wait_for_outcome(
-    deps: Dependencies, case: RuleContext, order: FailoverRequest, until_ms: int
+    deps: Dependencies, context: RuleContext, request: FailoverRequest, until_ms: int
 ) -> dict[str, Any]:
-    """`moved` or `ended` with the reason; at `until_ms`, `accepted` and what is going on.
+    """Poll the state until the failover request ends or the clock reaches `until_ms`.
 
-    Rule R020 decides when and why a request ends. This function only reports that decision.
+    The arbiter's rules decide when and why a request ends, and record that in the history. This
+    function only reports their decision. It ignores DynamoDB errors, because the request is saved.
+
+    Returns:
+        `outcome` and `message`, as `request_failover` describes them. If the request is still
+        pending, the result also has `progress`.
     """
-    snapshot, resource = case.state, case.address.resource
-    while _stands(snapshot, order) and deps.arbiter.clock() < until_ms:
-        deps.sleep(LOOK_SECONDS)
+    state, resource = context.state, context.address.resource
+    while _is_pending(state, request) and deps.arbiter.clock() < until_ms:
+        deps.sleep(POLL_INTERVAL_SECONDS)
         with contextlib.suppress(StoreError):
-            latest = deps.arbiter.store.read(snapshot.cluster_id) or snapshot
-            snapshot = _reconcile_if_silent(deps.arbiter, latest)
-    address = snapshot.addresses.get(resource)
-    where = describe_placement(snapshot, address) if address else f"{resource} has no address"
-    if _stands(snapshot, order):
-        now = replace(case, state=snapshot, address=address or case.address)
-        sentence = f"{describe_progress(now, order)}; {where}"
-        return {"outcome": "accepted", "progress": _progress(now, order), "message": sentence}
-    entries = list(reversed(snapshot.outbox))
+            latest_state = deps.arbiter.store.read(state.cluster_id) or state
+            state = _reconcile_if_no_node_reports(deps.arbiter, latest_state)
+    address = state.addresses.get(resource)
+    placement = describe_placement(state, address) if address else f"{resource} has no address"
+    if _is_pending(state, request):
+        context = replace(context, state=state, address=address or context.address)
+        message = f"{describe_progress(context, request)}; {placement}"
+        progress = _format_progress(context, request)
+        return {"outcome": "accepted", "progress": progress, "message": message}
+    # Search from newest to oldest. The outbox has the entries that are not in the history yet.
+    entries = list(reversed(state.outbox))
     with contextlib.suppress(StoreError):
-        entries += deps.fleet.read_history(snapshot.cluster_id, LINES)
-    # The entries are sorted newest first.
-    end = next((entry.facts for entry in entries if entry.facts.ended_request_id == order.id), None)
-    if end is None or end.request_outcome is None:
-        return {"outcome": "unknown", "message": f"the order is over, see `history`; {where}"}
-    outcome = "moved" if end.request_outcome is RequestOutcome.COMPLETED else "ended"
-    return {"outcome": outcome, "message": f"{end.reason}; {where}"}
+        entries += deps.fleet.read_history(state.cluster_id, MAX_SEARCHED_ENTRIES)
+    matches = (entry.facts for entry in entries if entry.facts.ended_request_id == request.id)
+    facts = next(matches, None)
+    if facts is None or facts.request_outcome is None:
+        message = f"the failover request has ended, see `history` for its outcome; {placement}"
+        return {"outcome": "unknown", "message": message}
+    outcome = "moved" if facts.request_outcome is RequestOutcome.COMPLETED else "ended"
+    return {"outcome": outcome, "message": f"{facts.reason}; {placement}"}
 
 
-def _stands(snapshot: ClusterState, order: FailoverRequest) -> bool:
-    return any(a.request and a.request.id == order.id for a in snapshot.addresses.values())
+def _is_pending(state: ClusterState, request: FailoverRequest) -> bool:
+    """Return True if the failover request is still pending for any IP of the cluster."""
+    return any(ip.request and ip.request.id == request.id for ip in state.addresses.values())
 
 
-def _reconcile_if_silent(arbiter: Arbiter, snapshot: ClusterState) -> ClusterState:
-    """While all nodes are silent, no report has the rules end the order."""
+def _reconcile_if_no_node_reports(arbiter: Arbiter, state: ClusterState) -> ClusterState:
+    """Reconcile the cluster if all its nodes have stopped reporting, and return the latest state.
+
+    Each report from a node normally triggers the rules. Without reports, the rules would not run
+    and end the failover request while the caller is waiting.
+    """
     now_ms = arbiter.clock()
-    is_heard = any(liveness.is_fresh(node, now_ms) for node in snapshot.verified_nodes.values())
-    return snapshot if is_heard else arbiter.reconcile_after_command(snapshot)
+    is_reporting = any(liveness.is_fresh(node, now_ms) for node in state.verified_nodes.values())
+    return state if is_reporting else arbiter.reconcile_after_command(state)
 
 
-def _progress(case: RuleContext, order: FailoverRequest) -> dict[str, Any]:
-    """Return the state of a pending request as fields, so that a client can detect changes."""
-    target = case.state.nodes.get(order.target)
-    reported = target.report.request if target and target.report else None
-    nodes = case.state.verified_nodes.values()
+def _format_progress(context: RuleContext, request: FailoverRequest) -> dict[str, Any]:
+    """Return the progress of a pending request as fields, so that a client can detect changes.
+
+    Returns:
+        `state` (the progress that the target's agent reported, or "pending"), `resource_states`
+        (the Pacemaker resource's state by node name), `active_node` (a name or None) and `phase`
+        ("moving" until EC2 confirms a move of the IP, otherwise "settled").
+    """
+    target = context.state.nodes.get(request.target)
+    progress = target.report.request if target and target.report else None
+    nodes = context.state.verified_nodes.values()
     return {
-        "state": reported.state if reported else "pending",
-        "resource_states": {node.name: case.resource_state(node) for node in nodes},
-        "active_node": case.holder.name if case.holder else None,
-        "phase": case.address.phase.value,
+        "state": progress.state if progress else "pending",
+        "resource_states": {node.name: context.resource_state(node) for node in nodes},
+        "active_node": context.holder.name if context.holder else None,
+        "phase": context.address.phase.value,
     }

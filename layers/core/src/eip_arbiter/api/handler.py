@@ -1,4 +1,12 @@
-"""The handler for operators' requests. `events/invoke/` has sample payloads."""
+"""The entry point of the API function, which operators invoke to inspect and control clusters.
+
+A request is a JSON object whose `action` field selects an entry of `ACTIONS`. The docstring of each
+action lists its other fields, and `events/invoke/` has a sample request for each action.
+
+Every response has an `outcome` for scripts and a `message` for people. Any action can return the
+outcome `refused`. An action that writes can also return `unknown`, if DynamoDB did not confirm the
+write.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +18,13 @@ from typing import Any
 from eip_contract.validation import format_untrusted
 
 from eip_arbiter.api import commands, failover, queries
-from eip_arbiter.api.requests import TRIES, ConflictError, Dependencies, Payload, RefusedError
+from eip_arbiter.api.requests import (
+    MAX_ATTEMPTS,
+    ConflictError,
+    Dependencies,
+    Payload,
+    RefusedError,
+)
 from eip_arbiter.ports import LambdaContext, StoreError
 
 
@@ -20,8 +34,9 @@ class Action:
 
     Attributes:
         run: Validates the payload, runs the action and returns the response.
-        is_read_only: True if the action writes nothing. A DynamoDB error is then a refusal. For
-            other actions the outcome is `unknown`, because a write may have succeeded.
+        is_read_only: True if the action writes nothing. After a DynamoDB error, a read-only action
+            has the outcome `refused`. Any other action has the outcome `unknown`, because its
+            write may have succeeded.
     """
 
     run: Callable[[Dependencies, Payload], dict[str, Any]]
@@ -44,6 +59,7 @@ ACTIONS = {
     "remove-node": Action(commands.remove_node),
     "leave": Action(commands.leave),
 }
+"""All actions, by the value of a request's `action` field."""
 
 
 @dataclass(frozen=True)
@@ -57,35 +73,39 @@ class ApiHandler:
     dependencies: Dependencies
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any]:
-        """Run one request and return its response. A refused request changes nothing."""
+        """Run one request and return its response, which has the reason if it was refused."""
         try:
             return dispatch(self.dependencies, event, context)
-        except RefusedError as refused:
-            self.dependencies.arbiter.telemetry.warning("Request refused", error=str(refused))
-            return refused.to_json()
+        except RefusedError as error:
+            self.dependencies.arbiter.telemetry.warning("Request refused", error=str(error))
+            return error.to_json()
 
 
 def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str, Any]:
-    """Run the action that an event names. After a write conflict, run it again from the start.
+    """Run the action that the event names, and return the action's response.
+
+    If a concurrent write changes the cluster's state first, the action runs again from the start,
+    up to `MAX_ATTEMPTS` times in total.
 
     Raises:
         RefusedError: The action is unknown, the payload is invalid, or the action is not possible.
     """
     name = event.get("action") if isinstance(event, dict) else None
     if not isinstance(name, str) or name not in ACTIONS:
-        what = "missing" if name is None else format_untrusted(name)
-        raise RefusedError(f"the action is {what}: it is one of {', '.join(sorted(ACTIONS))}")
+        given = "missing" if name is None else format_untrusted(name)
+        raise RefusedError(f"action is {given}: expected one of {', '.join(sorted(ACTIONS))}")
     action = ACTIONS[name]
     arbiter = deps.arbiter.for_invocation(context.get_remaining_time_in_millis())
     deps = replace(deps, arbiter=arbiter)
     try:
-        for _ in range(TRIES - 1):
+        for _ in range(MAX_ATTEMPTS - 1):
             with suppress(ConflictError):
                 return action.run(deps, Payload(name, event, context.aws_request_id))
+        # A conflict on the last attempt is raised, so that the caller receives a refusal.
         return action.run(deps, Payload(name, event, context.aws_request_id))
     except StoreError as error:
         if action.is_read_only:
-            raise RefusedError(f"the table cannot be read: {error}") from error
-        message = f"{name} may or may not have been done ({error}); `status` and `history` tell"
+            raise RefusedError(f"cannot read the table: {error}") from error
+        message = f"{name} may or may not have succeeded ({error}); check `status` and `history`"
         arbiter.telemetry.error("Request outcome is unknown", action=name, error=str(error))
         return {"outcome": "unknown", "message": message}

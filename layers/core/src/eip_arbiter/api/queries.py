@@ -1,6 +1,20 @@
-"""The read-only actions: `list`, `status`, `history`, `plan` and `doctor`.
+"""The read-only API actions: `list`, `status`, `history`, `plan` and `doctor`.
 
-Each response has a message for people, and fields with the same information for scripts.
+Each response has a `message` for people, and fields with the same information for scripts. Every
+action except `list` requires the request field `cluster`. Every action raises `RefusedError` if the
+request is invalid or the cluster is unknown.
+
+Terms:
+    arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
+    holder: The active node, which is the node that a floating IP is assigned to.
+    claim: A node's report that it is starting or running the service, and so needs the IP.
+    challenge: The time in which the holder must report after another node claims its IP.
+    grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
+    failover request: An operator's pending request to move the service and its IP to another node.
+    verified node: A node that the arbiter accepts as a cluster member. Once two nodes have seen
+        each other in Corosync, the cluster's EC2 tag alone no longer makes an instance a member.
+    reconciler: The scheduled function that checks each cluster against EC2 once a minute.
+    context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
 """
 
 from __future__ import annotations
@@ -17,374 +31,514 @@ from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, HistoryEntry, Node
-from eip_arbiter.health import readiness
 from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, CheckResult
 from eip_arbiter.health.problems import AddressHealth, ClusterHealth
-from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
+from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
 from eip_arbiter.text import format_time, format_timestamp
 
-USUAL_CLUSTERS, MOST_CLUSTERS = 100, 10_000
-USUAL_LINES, MOST_LINES = 20, 100
-STATES = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
-"""A cluster's `state` by its severity. The state is `ok` only if there is no problem at all."""
+DEFAULT_CLUSTERS, MAX_CLUSTERS = 100, 10_000
+"""The default and maximum number of clusters that `list` returns."""
 
-ASKING_MS = 12_000
-"""No call to EC2 begins later than this after the request came: with the longest one the answer is
-still there before the function's time is over."""
+DEFAULT_ENTRIES, MAX_ENTRIES = 20, 100
+"""The default and maximum number of entries that `history` returns."""
 
-MOST_CALLS = 1_000
+STATE_BY_SEVERITY = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
+"""A cluster's `state` by the severity of its worst problem. None means that it has no problems."""
+
+DRY_RUN_CUTOFF_MS = 12_000
+"""After this long, `doctor` starts no more EC2 dry runs.
+
+This leaves enough time for the slowest possible call to finish before the function times out.
+"""
+
+MAX_DRY_RUNS = 1_000
+"""The most EC2 dry runs in one `doctor` request. In practice, the time limit applies first."""
+
 Check = tuple[str, bool, str]
-"""Its name, whether it holds, and a sentence."""
+"""The result of one `doctor` check: its name, True if it passed, and a message."""
 
 
-def list_clusters(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """The problems of every cluster, the worst first."""
-    limit = fields.whole("limit", 1, MOST_CLUSTERS, USUAL_CLUSTERS)
-    fields.complete()
+def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return a summary of every cluster, starting with the cluster that has the worst problem.
+
+    Request fields:
+        limit: The maximum number of clusters to return. The default is `DEFAULT_CLUSTERS`.
+
+    Returns:
+        `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`, which is
+        the number of clusters that exceeded the limit or could not be read in time.
+    """
+    limit = payload.read_int("limit", 1, MAX_CLUSTERS, DEFAULT_CLUSTERS)
+    payload.validate()
     fleet = deps.checker.check_fleet(deps.fleet)
-    worst, total = next(iter(fleet.clusters), None), len(fleet.clusters) + fleet.unread_count
+    worst = next(iter(fleet.clusters), None)
+    total = len(fleet.clusters) + fleet.unread_count
     counts = {SEVERITY_LABELS[severity]: count for severity, count in fleet.counts.items()}
     counts["not read in time"] = fleet.unread_count
-    counted = ", ".join(f"{number} {how}" for how, number in counts.items() if number)
-    totals = f"{total} cluster{'s' if total > 1 else ''}: {counted}."
-    first = f"{worst.message} " if worst and worst.problems else ""
+    breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
+    totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
+    worst_problem = f"{worst.message} " if worst and worst.problems else ""
     return {
         "outcome": "ok",
         "clusters": [_format_list_entry(cluster) for cluster in fleet.clusters[:limit]],
         "omitted": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
-        "message": first + totals if worst else "No cluster has reported yet.",
+        "message": worst_problem + totals if worst else "No cluster has reported yet.",
     }
 
 
-def get_status(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Return the problems, the floating IPs and the nodes of one cluster."""
-    cluster, snapshot = _check_cluster(deps, fields)
-    whole, cases = format_summary(cluster), [each.context for each in cluster.addresses]
-    nodes = sorted(snapshot.verified_nodes.values(), key=lambda node: node.name) if cases else ()
-    is_paused = whole["paused_until"] is not None
+def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return the problems, the floating IPs and the nodes of one cluster.
+
+    Returns:
+        `outcome` ("ok"), `message`, the fields of `format_summary`, `version` (of the stored state)
+        and `nodes` (see `_format_node`). During a pause, `paused_by` says who paused the cluster
+        and why, and `replaced_pause` describes the pause that was extended. Both may be None.
+    """
+    cluster, state = _check_cluster(deps, payload)
+    summary = format_summary(cluster)
+    contexts = [health.context for health in cluster.addresses]
+    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name) if contexts else ()
+    is_paused = summary["paused_until"] is not None
     return {
         "outcome": "ok",
-        **whole,
-        "version": snapshot.version,
-        "paused_by": (snapshot.paused_by or None) if is_paused else None,
-        "replaced_pause": (snapshot.replaced_pause or None) if is_paused else None,
-        "nodes": [_format_node(cases[0], node) for node in nodes],
+        **summary,
+        "version": state.version,
+        "paused_by": (state.paused_by or None) if is_paused else None,
+        "replaced_pause": (state.replaced_pause or None) if is_paused else None,
+        # The node fields do not depend on a particular IP, so any IP's context will do.
+        "nodes": [_format_node(contexts[0], node) for node in nodes],
         "message": cluster.message,
     }
 
 
-def get_history(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """The last moves, refusals and orders of a cluster, newest first."""
-    limit = fields.whole("limit", 1, MOST_LINES, USUAL_LINES)
-    # The state first: a line that waits there now may be in the history by then, not neither.
-    snapshot = load_cluster(deps.arbiter.store, fields)
+def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return a cluster's latest moves, refused claims and operator actions, newest first.
+
+    Request fields:
+        limit: The maximum number of entries to return. The default is `DEFAULT_ENTRIES`.
+
+    Returns:
+        `outcome` ("ok"), `cluster`, `entries` and `message`, which repeats the newest entry. In an
+        entry, `rule` is the ID of the rule or the name of the action that caused it, and `facts`
+        has the details of its message as fields.
+    """
+    limit = payload.read_int("limit", 1, MAX_ENTRIES, DEFAULT_ENTRIES)
+    # New entries are saved in the state's outbox and then moved to the history. Read the state
+    # first, because otherwise an entry that moves between the two reads would be missed.
+    state = load_cluster(deps.arbiter.store, payload)
     try:
-        lines = _with_waiting(deps.fleet.read_history(snapshot.cluster_id, limit), snapshot)[:limit]
+        entries = _merge_outbox(deps.fleet.read_history(state.cluster_id, limit), state)[:limit]
     except StoreError as error:
-        raise RefusedError(f"the history cannot be read: {error}") from error
-    newest = (f"{format_time(line.at_ms)}: {line.message}" for line in lines)
+        raise RefusedError(f"cannot read the history: {error}") from error
+    messages = (f"{format_time(entry.at_ms)}: {entry.message}" for entry in entries)
     return {
         "outcome": "ok",
-        "cluster": snapshot.cluster_id,
+        "cluster": state.cluster_id,
         "entries": [
             {
-                "at": format_timestamp(line.at_ms),
-                "resource": line.resource,
-                "term": line.term,
-                "kind": line.kind,
-                "rule": line.rule,
-                "facts": line.facts.to_json(),
-                "message": line.message,
+                "at": format_timestamp(entry.at_ms),
+                "resource": entry.resource,
+                "term": entry.term,
+                "kind": entry.kind,
+                "rule": entry.rule,
+                "facts": entry.facts.to_json(),
+                "message": entry.message,
             }
-            for line in lines
+            for entry in entries
         ],
-        "message": next(newest, f"{snapshot.cluster_id} has no history yet"),
+        "message": next(messages, f"{state.cluster_id} has no history yet"),
     }
 
 
-def plan_failover(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """What would become of each address if this node failed now, and why not."""
-    name = fields.name("node", "the node that would fail")
-    cluster, snapshot = _check_cluster(deps, fields)
-    node = find_node(snapshot, name)
-    addresses = [_planned(served, node) for served in cluster.addresses]
+def plan_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Predict what would happen to each floating IP if a node failed now.
+
+    Request fields:
+        node: The name or instance ID of the node that is assumed to fail.
+
+    Returns:
+        `outcome` ("ok"), `cluster`, `node`, `message` and `addresses` (see `_plan_address`).
+    """
+    name = payload.read_name("node", "the node that would fail")
+    cluster, state = _check_cluster(deps, payload)
+    node = find_node(state, name)
+    plans = [_plan_address(health, node) for health in cluster.addresses]
     return {
         "outcome": "ok",
-        "cluster": snapshot.cluster_id,
+        "cluster": state.cluster_id,
         "node": node.name,
-        "addresses": addresses,
-        "message": "; ".join(f"{planned['message']}" for planned in addresses),
+        "addresses": plans,
+        "message": "; ".join(plan["message"] for plan in plans),
     }
 
 
-def run_doctor(deps: Dependencies, fields: Payload) -> dict[str, Any]:
-    """Return the problems of one cluster, based on a new check of EC2.
+def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Diagnose one cluster by checking its tags, routes and permissions in EC2 now.
 
     If EC2 does not respond, the reconciler's last findings are used instead.
+
+    Returns:
+        `outcome` ("problems" if any check failed, otherwise "ok"), `message`, `checks` (a list of
+        `check`, `ok` and `message`), and `cluster`, `severity` and `problems` as in `status`.
     """
-    snapshot = load_cluster(deps.arbiter.store, fields)
-    seen = deps.fleet.read_last_check(snapshot.cluster_id)
-    until_ms = deps.arbiter.clock() + ASKING_MS
-    asking = DryRunBudget(deps.ec2, MOST_CALLS, lambda: deps.arbiter.clock() <= until_ms)
-    found, routes = TagScan(), list[tuple[str, bool]]()
+    state = load_cluster(deps.arbiter.store, payload)
+    result = deps.fleet.read_last_check(state.cluster_id)
+    until_ms = deps.arbiter.clock() + DRY_RUN_CUTOFF_MS
+    budget = DryRunBudget(deps.ec2, MAX_DRY_RUNS, lambda: deps.arbiter.clock() <= until_ms)
+    scan = TagScan()
+    route_checks: list[tuple[str, bool]] = []
     try:
-        found = deps.ec2.scan_tags()
-        seen = _looked(deps, snapshot, found, asking, seen)
-        if not asking.error_code:
-            routes = list(deps.ec2.check_reachability(snapshot.cluster_id))
+        scan = deps.ec2.scan_tags()
+        result = _refresh_findings(deps, state, scan, budget, result)
+        if not budget.error_code:
+            route_checks = list(deps.ec2.check_reachability(state.cluster_id))
     except Ec2Error as error:
-        asking.error_code = error.code
-    cluster = deps.checker.check_cluster(snapshot, seen)
+        budget.error_code = error.code
+    cluster = deps.checker.check_cluster(state, result)
     checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
-    checks += _to_tag(snapshot, seen)
-    if asking.error_code:
-        checks.append(("ec2", False, f"EC2 did not answer all questions: {asking.error_code}."))
-    checks += [("routes", fine, sentence) for sentence, fine in routes]
-    checks += _fine(cluster, snapshot, found, was_asked=not asking.error_code)
-    wrong = [sentence for _, ok, sentence in checks if not ok]
+    checks += _check_node_tags(state, result)
+    if budget.error_code:
+        checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
+    checks += [("routes", ok, message) for message, ok in route_checks]
+    checks += _list_passed_checks(cluster, state, scan, has_ec2_results=not budget.error_code)
+    failures = [message for _, ok, message in checks if not ok]
     return {
-        "outcome": "problems" if wrong else "ok",
+        "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
-        "checks": [{"check": name, "ok": ok, "message": text} for name, ok, text in checks],
-        "message": " ".join(wrong) or cluster.message,
+        "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
+        "message": " ".join(failures) or cluster.message,
     }
 
 
-def _check_cluster(deps: Dependencies, fields: Payload) -> tuple[ClusterHealth, ClusterState]:
-    """Return the health and the state of the cluster that a request names."""
-    state = load_cluster(deps.arbiter.store, fields)
+def _check_cluster(deps: Dependencies, payload: Payload) -> tuple[ClusterHealth, ClusterState]:
+    """Validate the request, and return the health and the state of the requested cluster."""
+    state = load_cluster(deps.arbiter.store, payload)
     return deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id)), state
 
 
+# Helpers for `list`, `status` and `history`
+
+
 def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
-    """What both say of a cluster."""
-    cases = (each.context for each in cluster.addresses)
-    until_ms = next((case.state.paused_until_ms for case in cases if case.is_paused), None)
+    """Return the fields that both `list` and `status` report for a cluster.
+
+    `severity` is the severity of the worst problem, or None if there are no problems. The two
+    `paused_until` fields are None unless the cluster is paused.
+    """
+    contexts = (health.context for health in cluster.addresses)
+    pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
+    until_ms = next(pause_ends, None)
     return {
         "cluster": cluster.cluster_id,
         "severity": cluster.severity,
-        "state": STATES[cluster.severity],
+        "state": STATE_BY_SEVERITY[cluster.severity],
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
-        "addresses": [_format_address(each) for each in cluster.addresses],
+        "addresses": [_format_address(health) for health in cluster.addresses],
     }
 
 
 def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
-    nodes = len(cluster.state.verified_nodes) if cluster.state else 0
-    requests = filter(None, (_format_request(address.context) for address in cluster.addresses))
-    return {**format_summary(cluster), "nodes": nodes, "request": next(requests, None)}
+    """Return a cluster's summary, its node count and its first pending failover request, if any."""
+    node_count = len(cluster.state.verified_nodes) if cluster.state else 0
+    requests = filter(None, (_format_request(health.context) for health in cluster.addresses))
+    return {**format_summary(cluster), "nodes": node_count, "request": next(requests, None)}
 
 
-def _format_address(served: AddressHealth) -> dict[str, Any]:
-    case, address = served.context, served.context.address
-    decision = decide(case.state, address.resource, case.policy, case.now_ms)
+def _format_address(health: AddressHealth) -> dict[str, Any]:
+    """Return the status of one floating IP as response fields.
+
+    `since` is the time of the last grant or completed move. `failover` says whether a failover
+    would work now. `phase` is "moving" until EC2 confirms a move, and "settled" otherwise.
+    `granted_by` is the rule that made the current grant, and `now` is what the rules decide now.
+    """
+    context, address = health.context, health.context.address
+    decision = decide(context.state, address.resource, context.policy, context.now_ms)
     since_ms = address.changed_at_ms or None
+    state_if_up = "ok" if health.failover == "yes" else "at_risk"
     return {
         "resource": address.resource,
         "address": address.ip,
-        "active_node": case.holder.name if case.holder else None,
+        "active_node": context.holder.name if context.holder else None,
         "active_instance": address.holder,
         "since": format_timestamp(since_ms) if since_ms else None,
         "since_ms": since_ms,
-        "state": "down" if served.outage else "ok" if served.failover == "yes" else "at_risk",
-        "failover": served.failover,
+        "state": "down" if health.outage else state_if_up,
+        "failover": health.failover,
         "term": address.term,
         "phase": address.phase.value,
         "granted_by": address.rule,
-        "request": _format_request(case),
+        "request": _format_request(context),
         "split_brain": address.split_brain_claimant is not None,
         "now": {"rule": decision.rule, "message": decision.message},
     }
 
 
-def _format_request(case: RuleContext) -> dict[str, Any] | None:
-    order = case.request_address.request
-    if order is None:
+def _format_request(context: RuleContext) -> dict[str, Any] | None:
+    """Return the IP's pending failover request as response fields, or None if there is none."""
+    request = context.request_address.request
+    if request is None:
         return None
     return {
-        "id": order.id,
-        "target": case.node_name(order.target),
-        "force": order.force,
-        "issued": format_timestamp(order.issued_at_ms),
-        "until": format_timestamp(order.until_ms),
+        "id": request.id,
+        "target": context.node_name(request.target),
+        "force": request.force,
+        "issued": format_timestamp(request.issued_at_ms),
+        "until": format_timestamp(request.until_ms),
     }
 
 
-def _format_node(case: RuleContext, node: Node) -> dict[str, Any]:
+def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
+    """Return a node's identity and the contents of its latest report as response fields.
+
+    `displaced_elastic_ips` lists the node's own Elastic IPs that it would lose if it received the
+    cluster's floating IPs. `report` identifies the latest report by the agent's run (incarnation)
+    and a sequence number, and is None if the node has never reported. `silent` is True if the node
+    is unreachable. `suspects` lists the peers that the node has lost contact with, `failing` lists
+    its failing health checks, and `ec2` is the state in EC2's last event about the instance.
+    """
     report = node.report
-    lost = {node.displaced_elastic_ip(a.private_ip_index) for a in case.state.addresses.values()}
-    facts = {
+    addresses = context.state.addresses.values()
+    displaced = {node.displaced_elastic_ip(address.private_ip_index) for address in addresses}
+    identity = {
         "node": node.name,
         "instance": node.instance_id,
-        "displaced_elastic_ips": sorted(own for own in lost if own),
+        "displaced_elastic_ips": sorted(ip for ip in displaced if ip),
     }
     if report is None:
-        return {**facts, "report": None}
+        return {**identity, "report": None}
     return {
-        **facts,
+        **identity,
         "report": f"{report.incarnation}.{report.seq}",
-        "report_age_ms": case.now_ms - report.sent_at_ms,
-        "silent": unreachable_reason(case, node) is not None,
+        "report_age_ms": context.now_ms - report.sent_at_ms,
+        "silent": unreachable_reason(context, node) is not None,
         "pacemaker": report.pacemaker_state,
         "quorate": report.quorate,
         "members": list(report.members),
         "suspects": sorted(report.suspects),
-        "resources": {name: state.state for name, state in report.resources.items()},
+        "resources": {name: resource.state for name, resource in report.resources.items()},
         "failing": list(report.failing),
         "ec2": node.ec2_event.state if node.ec2_event else None,
     }
 
 
-def _with_waiting(told: tuple[HistoryEntry, ...], snapshot: ClusterState) -> list[HistoryEntry]:
-    """The history, newest first, with the lines that wait in the state to get there."""
-    known = {(line.version, line.at_ms) for line in told}
-    waiting = [line for line in snapshot.outbox if (line.version, line.at_ms) not in known]
-    return sorted([*told, *waiting], key=lambda line: (line.at_ms, line.version), reverse=True)
+def _merge_outbox(entries: tuple[HistoryEntry, ...], state: ClusterState) -> list[HistoryEntry]:
+    """Return the history entries and the state's outbox entries, newest first, without duplicates.
 
-
-def _planned(served: AddressHealth, failed: Node) -> dict[str, Any]:
-    case, outlook, address = served.context, served.readiness, served.context.address
-    it, holder = history.describe_address(address), case.node_name(address.holder)
-    answer = {
-        "resource": address.resource,
-        "address": address.ip,
-        "from": holder if address.holder else None,
-    }
-    if case.holder is not failed:
-        sentence = f"if {failed.name} fails now, {it} stays with {holder}"
-        if address.holder:
-            keeps = f"whether Pacemaker keeps {address.resource} running there"
-            sentence += f"; {keeps} without {failed.name} is not checked"
-        nothing: dict[str, Any] = {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
-        return {**answer, **nothing, "message": sentence}
-    decision = _decision_after_the_death_of(failed, case, set(outlook.next_nodes.values()))
-    to = decision.holder if isinstance(decision, Grant) else None
-    # Where another standby is fit, what speaks against the others is not the reason.
-    unfit = sorted(outlook.node_reasons, key=lambda node_id: node_id not in outlook.blocking_nodes)
-    why_not = [
-        *([f"{case.state.cluster_id} is paused"] if case.is_paused else []),
-        *filter(None, [outlook.reason, served.outage and served.outage.reason]),
-        *(f"{case.node_name(instance)} {outlook.node_reasons[instance]}" for instance in unfit),
-    ]
-    # First what comes of it, for whoever reads no further. A move under way goes on first.
-    comes = f"nobody would serve with {it}: {why_not[0]}" if why_not else decision.message
-    if to:
-        comes = f"{it} moves to {case.node_name(to)}"
-        if to in outlook.node_reasons:
-            comes += f", but {case.node_name(to)} {outlook.node_reasons[to]}"
-    return {
-        **answer,
-        "to": case.node_name(to) if to else None,
-        "rule": decision.rule,
-        "pacemaker": dict(outlook.next_nodes),
-        "reasons": why_not,
-        "message": f"if {failed.name} fails now, {comes}; {_started(case, outlook.next_nodes)}",
-    }
-
-
-def _started(case: RuleContext, said: Mapping[str, str]) -> str:
-    """What the nodes say that Pacemaker would do; `said` has the next node by who says it."""
-    resource, names = case.address.resource, set(said.values())
-    if not names:
-        return f"no node has said where Pacemaker starts {resource}; taking every node that could"
-    if len(names) > 1:
-        words = (f"{who} says {name or 'nowhere'}" for who, name in sorted(said.items()))
-        return f"the nodes differ on where Pacemaker starts {resource} ({', '.join(words)})"
-    name = min(names)
-    return f"Pacemaker starts {resource} {f'on {name}' if name else 'nowhere'}"
-
-
-def _decision_after_the_death_of(
-    failed: Node, case: RuleContext, next_names: Collection[str]
-) -> Decision:
-    """What the rules say once the holder's time to answer is over.
-
-    Pacemaker decides where it starts the resource: the nodes that it is said to start it on claim,
-    or every node that could, where nobody has said.
+    The outbox holds entries that were saved with a state change and may not be in the history yet.
     """
-    at_ms = case.now_ms + case.policy.challenge_timeout_ms
-    claimed = replace(case, state=_claimed(failed, case, next_names, at_ms), now_ms=at_ms)
-    if claimed.best_claimant:
-        at_ms = case.now_ms + claimed.allowed_silence_ms(claimed.best_claimant)
-    resource = case.address.resource
-    return decide(_claimed(failed, case, next_names, at_ms), resource, case.policy, at_ms)
+    keys = {(entry.version, entry.at_ms) for entry in entries}
+    unsent = [entry for entry in state.outbox if (entry.version, entry.at_ms) not in keys]
+    return sorted([*entries, *unsent], key=lambda entry: (entry.at_ms, entry.version), reverse=True)
 
 
-def _claimed(
-    failed: Node, case: RuleContext, next_names: Collection[str], at_ms: int
+# Helpers for `plan`
+
+
+def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
+    """Predict what would happen to one floating IP if `failed_node` failed now.
+
+    Returns:
+        A dictionary with `resource`, `address`, `message` and these fields:
+
+        - `from`: The name of the active node, or None if there is none.
+        - `to`: The name of the node that would get the IP, or None if the IP would not move.
+        - `rule`: The ID of the rule that would decide, or None if `failed_node` is not active.
+        - `pacemaker`: Where each standby node expects Pacemaker to start the resource.
+        - `reasons`: Everything that would prevent a failover, or rule out a particular node.
+    """
+    context, readiness, address = health.context, health.readiness, health.context.address
+    label = history.describe_address(address)
+    holder_name = context.node_name(address.holder)
+    source = holder_name if address.holder else None
+    plan: dict[str, Any] = {"resource": address.resource, "address": address.ip, "from": source}
+    premise = f"if {failed_node.name} fails now"
+    if context.holder is not failed_node:
+        message = f"{premise}, {label} stays with {holder_name}"
+        if address.holder:
+            caveat = f"whether Pacemaker keeps {address.resource} running there"
+            message += f"; {caveat} without {failed_node.name} is not checked"
+        return {
+            **plan,
+            "to": None,
+            "rule": None,
+            "pacemaker": {},
+            "reasons": [],
+            "message": message,
+        }
+    decision = _simulate_failure(failed_node, context, set(readiness.next_nodes.values()))
+    target_id = decision.holder if isinstance(decision, Grant) else None
+    # The message shows only the first reason, so the nodes that block the failover come first.
+    # The problems of the other nodes do not affect the result.
+    node_reasons = readiness.node_reasons
+    unready_ids = sorted(node_reasons, key=lambda node_id: node_id not in readiness.blocking_nodes)
+    reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
+    reasons += filter(None, [readiness.reason, health.outage and health.outage.reason])
+    reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
+    # The message starts with the result, which matters most. If there is neither a target nor a
+    # reason, the rule's message explains the result, such as a move that must finish first.
+    result = f"no node would serve {label}: {reasons[0]}" if reasons else decision.message
+    if target_id:
+        result = f"{label} moves to {context.node_name(target_id)}"
+        if target_id in node_reasons:
+            result += f", but {context.node_name(target_id)} {node_reasons[target_id]}"
+    return {
+        **plan,
+        "to": context.node_name(target_id) if target_id else None,
+        "rule": decision.rule,
+        "pacemaker": dict(readiness.next_nodes),
+        "reasons": reasons,
+        "message": f"{premise}, {result}; {_describe_predictions(context, readiness.next_nodes)}",
+    }
+
+
+def _describe_predictions(context: RuleContext, predictions: Mapping[str, str]) -> str:
+    """Return a sentence that says where Pacemaker would start the resource after a failure.
+
+    Args:
+        context: The floating IP whose resource would be started.
+        predictions: Maps the name of each reporting node to the name of the node on which it
+            expects the resource to start. An empty value means that the resource would not start.
+    """
+    resource, targets = context.address.resource, set(predictions.values())
+    if not targets:
+        assumption = "assuming any eligible node"
+        return f"no node has reported where Pacemaker starts {resource}; {assumption}"
+    if len(targets) > 1:
+        views = (
+            f"{name} says {target or 'nowhere'}" for name, target in sorted(predictions.items())
+        )
+        return f"the nodes disagree on where Pacemaker starts {resource} ({', '.join(views)})"
+    target = targets.pop()
+    return f"Pacemaker starts {resource} {f'on {target}' if target else 'nowhere'}"
+
+
+def _simulate_failure(
+    failed_node: Node, context: RuleContext, next_nodes: Collection[str]
+) -> Decision:
+    """Return the decision that the rules would make if the active node stopped reporting now.
+
+    The rules are evaluated at the future time when the active node's challenge expires. That time
+    depends on which node claims the IP, so a first pass with the default timeout finds that node.
+
+    Args:
+        failed_node: The active node.
+        context: The floating IP and the current state.
+        next_nodes: The names of the nodes on which Pacemaker is expected to start the resource.
+    """
+    at_ms = context.now_ms + context.policy.challenge_timeout_ms
+    state = _simulate_claims(failed_node, context, next_nodes, at_ms)
+    first_pass = replace(context, state=state, now_ms=at_ms)
+    if first_pass.best_claimant:
+        at_ms = context.now_ms + first_pass.allowed_silence_ms(first_pass.best_claimant)
+    state = _simulate_claims(failed_node, context, next_nodes, at_ms)
+    return decide(state, context.address.resource, context.policy, at_ms)
+
+
+def _simulate_claims(
+    failed_node: Node, context: RuleContext, next_nodes: Collection[str], at_ms: int
 ) -> ClusterState:
-    """The cluster as it will be when the next node claims and the failed node has been silent."""
-    nodes = dict(case.state.nodes)
-    for node in readiness.list_standby_nodes(case):
+    """Return the state as it would be at the future time `at_ms` if `failed_node` failed now.
+
+    Each reachable standby node in `next_nodes` gets a simulated report, which says that the node
+    has lost contact with `failed_node` and claims the IP. If `next_nodes` is empty, Pacemaker's
+    choice is unknown, so every standby node that could take over gets such a report.
+    """
+    nodes, resource = dict(context.state.nodes), context.address.resource
+    for node in list_standby_nodes(context):
         report = node.report
-        is_unable = case.cannot_take_over_reason(node) or readiness.cannot_run_reason(case, node)
-        is_next = node.name in next_names if next_names else not is_unable
-        if report is None or not is_next or readiness.unreachable_reason(case, node):
+        obstacle = context.cannot_take_over_reason(node) or cannot_run_reason(context, node)
+        would_start = node.name in next_nodes if next_nodes else not obstacle
+        if report is None or not would_start or unreachable_reason(context, node):
             continue
         claim = replace(
             report,
             received_at_ms=at_ms,
             delay_ms=0,
-            next_report_within_ms=case.policy.fast_report_ms,
-            members=tuple(name for name in report.members if name != failed.name),
-            suspects={failed.name: at_ms - case.now_ms},
-            resources={**report.resources, case.address.resource: ResourceState("starting", 0)},
-            awaiting=(case.address.resource,),
+            next_report_within_ms=context.policy.fast_report_ms,
+            members=tuple(name for name in report.members if name != failed_node.name),
+            suspects={failed_node.name: at_ms - context.now_ms},
+            resources={**report.resources, resource: ResourceState("starting", 0)},
+            awaiting=(resource,),
         )
-        nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=case.now_ms)
-    return replace(case.state, nodes=nodes)
+        nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=context.now_ms)
+    return replace(context.state, nodes=nodes)
 
 
-def _looked(
-    deps: Dependencies, state: ClusterState, found: TagScan, asking: DryRunBudget, seen: CheckResult
+# Helpers for `doctor`
+
+
+def _refresh_findings(
+    deps: Dependencies, state: ClusterState, scan: TagScan, budget: DryRunBudget, last: CheckResult
 ) -> CheckResult:
+    """Return a copy of the reconciler's last result with current tag errors and EC2 findings.
+
+    Args:
+        deps: Provides the clock and the timeouts.
+        state: The cluster to check.
+        scan: The tagged floating IPs and their locations, as just read from EC2.
+        budget: Runs the EC2 dry runs, within a limit on their number and time.
+        last: The reconciler's last result. Its dry-run errors are kept for nodes not tested now.
+    """
     now_ms = deps.arbiter.clock()
     try:
-        waits = plan_sync(state, found.for_cluster(state).addresses).tag_errors
-    except ReportRejected as refused:
-        waits = (str(refused),)
+        tag_errors = plan_sync(state, scan.for_cluster(state).addresses).tag_errors
+    except ReportRejected as error:
+        # The tags are ambiguous, so none of them can be applied.
+        tag_errors = (str(error),)
     findings = {}
-    for name, address in state.addresses.items():
+    for resource, address in state.addresses.items():
         context = RuleContext(state, address, deps.arbiter.policy, now_ms)
-        if finding := asking.check_address(context, found, seen.ec2.get(name)):
-            findings[name] = finding
-    return replace(seen, tag_errors=waits, ec2=findings)
+        if finding := budget.check_address(context, scan, last.ec2.get(resource)):
+            findings[resource] = finding
+    return replace(last, tag_errors=tag_errors, ec2=findings)
 
 
-def _to_tag(snapshot: ClusterState, seen: CheckResult) -> Iterator[Check]:
-    """EC2 does not describe the tags of an instance's interface, so a refusal is all we know."""
-    refused = {
-        i for w in seen.ec2.values() for i, c in w.dry_run_errors.items() if c == UNAUTHORIZED
-    }
-    nodes = [node for node in snapshot.nodes.values() if node.instance_id in refused]
-    if ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
-        tag = f"Key={TAG_CLUSTER},Value={snapshot.cluster_id}"
-        command = f"aws ec2 create-tags --tags {tag} --resources {ids}"
+def _check_node_tags(state: ClusterState, result: CheckResult) -> Iterator[Check]:
+    """Yield a failed check, with a command that adds the cluster's tag, if EC2 denied a dry run.
+
+    The IAM policy only allows moves to tagged instances and network interfaces. EC2 does not return
+    an interface's tags when it describes an instance, so only a denial reveals a missing tag.
+    """
+    errors = [error for finding in result.ec2.values() for error in finding.dry_run_errors.items()]
+    denied_ids = {instance_id for instance_id, code in errors if code == UNAUTHORIZED}
+    nodes = [node for node in state.nodes.values() if node.instance_id in denied_ids]
+    if resource_ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
+        tag = f"Key={TAG_CLUSTER},Value={state.cluster_id}"
+        command = f"aws ec2 create-tags --tags {tag} --resources {resource_ids}"
         yield "tags", False, f"A tag may be missing: {command}"
 
 
-def _fine(
-    cluster: ClusterHealth, snapshot: ClusterState, found: TagScan, *, was_asked: bool
+def _list_passed_checks(
+    cluster: ClusterHealth, state: ClusterState, scan: TagScan, *, has_ec2_results: bool
 ) -> Iterator[Check]:
-    """What is no problem, for whoever wants to know what was looked at."""
-    for served in cluster.addresses:
-        case = served.context
-        it = f"{case.address.ip} ({case.address.resource})"
-        if case.holder and served.running_nodes == [case.holder.name] and not served.outage:
-            yield "address", True, f"{case.holder.name} has {it} and runs the service."
-        for node in list_standby_nodes(case) if served.failover != "no" and was_asked else ():
-            why = served.readiness.node_reasons.get(node.instance_id)
-            able = f"could take {it} over: EC2's dry run says yes"
+    """Yield the checks that passed, so that the operator can see what `doctor` examined.
+
+    Args:
+        cluster: The cluster's problems and the health of its floating IPs.
+        state: The cluster's state.
+        scan: The tagged floating IPs, as just read from EC2.
+        has_ec2_results: True if all EC2 calls completed. Standby nodes are listed only then.
+    """
+    for health in cluster.addresses:
+        holder, label = health.context.holder, history.describe_address(health.context.address)
+        if holder and health.running_nodes == [holder.name] and not health.outage:
+            yield "address", True, f"{holder.name} has {label} and runs the service."
+        if health.failover == "no" or not has_ec2_results:
+            continue
+        for node in list_standby_nodes(health.context):
+            # A node can be excluded from failover on purpose, which is not a problem.
+            exclusion = health.readiness.node_reasons.get(node.instance_id)
+            status = exclusion or f"could take over {label}: the EC2 dry run succeeded"
             if not any(problem.subject == node.instance_id for problem in cluster.problems):
-                yield "standby", True, f"{node.name} {why or able}."
-    met = "The nodes have met, so a copy of one gets no address."
-    apart = "No two nodes have met yet, so each instance with the tag may get an address."
-    yield "members", True, met if snapshot.membership.members else apart
-    for address in found.for_cluster(snapshot).addresses:
+                yield "standby", True, f"{node.name} {status}."
+    verified = "Membership is verified, so a clone of a node cannot get an address."
+    unverified = "Membership is not verified yet, so any tagged instance can get an address."
+    yield "members", True, verified if state.membership.members else unverified
+    for address in scan.for_cluster(state).addresses:
         if address.stack_tag_advice:
             risk = f"A second stack could take {address.ip}."
             yield "stack", True, f"{risk} To prevent that: {address.stack_tag_advice}"

@@ -1,4 +1,14 @@
-"""What all API actions share: their dependencies, payload validation, lookups and refusals."""
+"""Code that all API actions share: dependencies, request validation, lookups and errors.
+
+An action reads its fields from a `Payload`, loads the cluster's state from DynamoDB, and then
+either returns a response or raises `RefusedError`.
+
+Terms:
+    arbiter: The control plane, which decides which node of a cluster gets each floating IP.
+    address: A floating IP, identified by the name of the Pacemaker resource that manages it.
+    reconciler: The scheduled function that checks every cluster for problems once a minute.
+    silence: A period during which no alerts are sent for one problem.
+"""
 
 from __future__ import annotations
 
@@ -18,24 +28,40 @@ from eip_arbiter.health.problems import FleetReader, HealthChecker
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError
 from eip_arbiter.text import quote_untrusted, sanitize
 
-A_NAME = "at most 64 letters, digits, dots, dashes and underscores"
-SOME_TEXT = "at most 120 printable ASCII characters"
-MOST_SHOWN = 3
-KEY = re.compile(r"[\w./-]{1,160}\Z", re.ASCII)
-DASHBOARDS_OWN = "widgetContext"
-"""CloudWatch adds this field when a button of the dashboard calls the function.
+NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
+"""The description of `NAME_PATTERN` in error messages."""
+
+TEXT_FORMAT = "at most 120 printable ASCII characters"
+"""The description of `TEXT_PATTERN` in error messages."""
+
+PROBLEM_KEY_PATTERN = re.compile(r"[\w./-]{1,160}\Z", re.ASCII)
+"""Matches the key of a problem: the cluster, an optional subject and the kind, joined by "/"."""
+
+MAX_LISTED_FIELDS = 3
+"""How many unknown fields an error message names. The limit keeps the message short."""
+
+WIDGET_CONTEXT_FIELD = "widgetContext"
+"""A field that CloudWatch adds when a dashboard button invokes the function. It is ignored.
+
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_about.html
 """
 
-TRIES = 8
-"""How often a verb is carried out from its beginning while other writes come first.
+MAX_ATTEMPTS = 8
+"""How many times an action runs before a write conflict is returned to the caller as a refusal.
 
-Three nodes that report at once overtake it two or three times; the last refusal is the answer.
+Three nodes that report at the same time can cause two or three conflicts in a row.
 """
 
 
 class RefusalCode(Enum):
-    """Why a request was refused, for clients that react to it."""
+    """The reason for a refusal, as a code that clients can act on.
+
+    Attributes:
+        UNKNOWN_CLUSTER: No node of the requested cluster has reported.
+        FORCE_REQUIRED: The target node failed a check that `force` overrides.
+        DRY_RUN_INCONCLUSIVE: EC2 neither allowed nor denied a dry run. `force` overrides this too.
+        OTHER: Any other reason.
+    """
 
     UNKNOWN_CLUSTER = "unknown_cluster"
     FORCE_REQUIRED = "force_required"
@@ -44,11 +70,13 @@ class RefusalCode(Enum):
 
 
 class RefusedError(Exception):
-    """A request that was not carried out; the message is for the operator.
+    """The request is invalid or cannot be run. The message is shown to the operator.
+
+    The message consists of the reason and an optional hint that tells the operator what to do.
 
     Attributes:
-        code: Why the request was refused.
-        reason: The message without its hint, so that a client can add a hint of its own.
+        code: The reason for the refusal, as a code.
+        reason: The message without the hint, so that a client can add its own hint.
     """
 
     def __init__(
@@ -58,7 +86,7 @@ class RefusedError(Exception):
         self.code, self.reason = code, reason
 
     def to_json(self) -> dict[str, Any]:
-        """Return the response to the request."""
+        """Return the API response, which includes `reason` if `force` overrides the refusal."""
         response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
         if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
             response["reason"] = self.reason
@@ -66,14 +94,14 @@ class RefusedError(Exception):
 
 
 class ConflictError(RefusedError):
-    """Somebody else's write came first, so nothing was done; asked again, the verb reads anew."""
+    """A write was rejected because the state changed after it was read. A retry is safe."""
 
 
 class FleetStore(FleetReader, Protocol):
-    """The reads and writes of the table that the API needs in addition to the arbiter's store."""
+    """Table access that the API needs beyond a cluster's state: history, checks and silences."""
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """Store when each silence ends, by problem key. A time of 0 ends the silence."""
+        """Store the end time of each silence, by problem key. A time of 0 removes the silence."""
 
 
 @dataclass(frozen=True)
@@ -83,9 +111,9 @@ class Dependencies:
     Attributes:
         arbiter: Reads and changes the state of a cluster.
         fleet: Reads the history and the reconciler's results, and saves silences.
-        ec2: Reads the tags and runs the dry runs for `doctor`.
-        cli_options: The options that select this stack in a suggested CLI command.
-        sleep: Waits for a number of seconds between two polls of a failover request.
+        ec2: Reads EC2 tags and runs EC2 dry runs for the `doctor` action.
+        cli_options: The options to append to suggested CLI commands so that they use this stack.
+        sleep: Waits for the given number of seconds. Tests replace this function.
     """
 
     arbiter: Arbiter
@@ -96,176 +124,215 @@ class Dependencies:
 
     @property
     def checker(self) -> HealthChecker:
-        """Return a health checker with the arbiter's policy and clock."""
+        """Return a health checker that uses the arbiter's timeouts and clock."""
         return HealthChecker(self.arbiter.policy, self.arbiter.clock, self.cli_options)
 
 
 @dataclass
 class Payload:
-    """The fields of a request for one verb. All that is wrong is collected, and said at once.
+    """Reads and validates the fields of one request.
 
-    A field is known once it was read, so no list of them can differ from what the verb reads. An
-    unknown one is refused: a mistyped `dry_run` must not move an address.
+    If a field is invalid, the `read_*` methods record an error and return a placeholder. The action
+    must call `validate` after it has read all fields, which reports all errors together.
+
+    `validate` also rejects every field that the action did not read, because a misspelled `dry_run`
+    must not cause a real move. Tracking the reads avoids a separate list of allowed fields, which
+    could get out of date.
 
     Attributes:
-        verb: The name of the action.
-        payload: The event with which the function was invoked.
-        invocation_id: Lambda's ID of the invocation, which is the default ID of a failover request.
+        action: The name of the requested action.
+        event: The event with which the function was invoked.
+        invocation_id: Lambda's request ID, which is the default ID of a failover request.
     """
 
-    verb: str
-    payload: Mapping[str, Any]
+    action: str
+    event: Mapping[str, Any]
     invocation_id: str
-    _known: set[str] = field(default_factory=lambda: {"action"})
-    _wrong: list[str] = field(default_factory=list)
+    _allowed_fields: set[str] = field(default_factory=lambda: {"action"})
+    _errors: list[str] = field(default_factory=list)
 
-    def has(self, name: str) -> bool:
-        """Whether a field that may be left out is given."""
-        self._known.add(name)
-        return name in self.payload
+    def has_field(self, name: str) -> bool:
+        """Return True if the request contains the field, and mark the field as allowed."""
+        self._allowed_fields.add(name)
+        return name in self.event
 
-    def wrong(self, problem: str) -> None:
-        """Notes one problem."""
-        self._wrong.append(problem)
+    def add_error(self, message: str) -> None:
+        """Record an error for `validate` to report."""
+        self._errors.append(message)
 
-    def name(self, name: str, says: str, default: str | None = None) -> str:
-        """A name; `says` what of."""
-        return self._text(name, NAME_PATTERN, f"it names {says}", A_NAME, default)
+    def read_name(self, name: str, description: str, default: str | None = None) -> str:
+        """Return a field that contains a name or an ID, such as a node name.
 
-    def names(self, name: str) -> list[str]:
-        """A list of names, empty where it is left out."""
-        value = self.payload[name] if self.has(name) else []
-        if isinstance(value, list) and all(isinstance(each, str) for each in value):
+        Args:
+            name: The name of the field.
+            description: The expected value, for the error message, such as "a cluster name".
+            default: The value to return if the field is missing. If None, the field is required.
+        """
+        return self._read_string(name, NAME_PATTERN, description, NAME_FORMAT, default)
+
+    def read_names(self, name: str) -> list[str]:
+        """Return a field that contains a list of strings, or an empty list if it is missing."""
+        value = self.event[name] if self.has_field(name) else []
+        if isinstance(value, list) and all(isinstance(item, str) for item in value):
             return value
-        self._is_wrong(name, "it is a list of names")
+        self._add_field_error(name, "a list of names")
         return []
 
     @property
-    def by(self) -> str:
-        """The operator's name for the history, or "". `said` validates the field."""
-        return sanitize(str(self.payload.get("by", "")))
+    def operator(self) -> str:
+        """Return the operator's name from the `by` field, or "". `read_audit_note` validates it."""
+        return sanitize(str(self.event.get("by", "")))
 
-    def author(self) -> str:
-        """Who asks and why, as the history's line ends; empty if neither is said."""
-        said = self.said()
-        return f" ({said})" if said else ""
+    def read_audit_note(self) -> str:
+        """Return the optional fields `by` and `reason` as text that says who asked and why.
 
-    def said(self) -> str:
-        """Who asks and why; empty if neither is said."""
-        by = self._text("by", TEXT_PATTERN, "it names who asks", SOME_TEXT, "")
-        reason = self._text("reason", TEXT_PATTERN, "it says why", SOME_TEXT, "")
-        return ": ".join(
-            filter(None, (by and f"by {sanitize(by)}", reason and quote_untrusted(reason)))
-        )
+        An example is `by alice: "kernel update"`. The text is empty if both fields are missing.
+        """
+        by = self._read_string("by", TEXT_PATTERN, "the operator's name", TEXT_FORMAT, "")
+        reason = self._read_string("reason", TEXT_PATTERN, "an explanation", TEXT_FORMAT, "")
+        parts = (by and f"by {sanitize(by)}", reason and quote_untrusted(reason))
+        return ": ".join(filter(None, parts))
 
-    def key(self, name: str) -> str:
-        """The key of a problem."""
-        return self._text(name, KEY, "it is a problem's key", "such as web/eip/down", None)
+    def read_audit_suffix(self) -> str:
+        """Return the result of `read_audit_note` in parentheses, to append to a history message."""
+        return format_suffix(self.read_audit_note())
 
-    def whole(self, name: str, low: int, high: int, default: int | None = None) -> int:
-        """A whole number in the range."""
-        value = self.payload[name] if self.has(name) else default
+    def read_problem_key(self, name: str) -> str:
+        """Return a required field that contains the key of a problem, as `status` lists it."""
+        example = "such as web/eip/down"
+        return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, None)
+
+    def read_int(self, name: str, minimum: int, maximum: int, default: int | None = None) -> int:
+        """Return an integer field within the inclusive range. Without a default, it is required."""
+        value = self.event[name] if self.has_field(name) else default
         # A bool is an int in Python, but not in JSON.
-        if isinstance(value, int) and not isinstance(value, bool) and low <= value <= high:
+        if isinstance(value, int) and not isinstance(value, bool) and minimum <= value <= maximum:
             return value
-        self._is_wrong(name, f"it is a whole number from {low} to {high}")
-        return low
+        self._add_field_error(name, f"an integer from {minimum} to {maximum}")
+        return minimum
 
-    def flag(self, name: str) -> bool:
-        """A JSON boolean, false unless it is given."""
-        value = self.payload[name] if self.has(name) else False
+    def read_bool(self, name: str) -> bool:
+        """Return a Boolean field, or False if it is missing."""
+        value = self.event[name] if self.has_field(name) else False
         if isinstance(value, bool):
             return value
-        self._is_wrong(name, "it is true or false")
+        self._add_field_error(name, "true or false")
         return False
 
-    def complete(self) -> None:
-        """Ends the reading.
+    def validate(self) -> None:
+        """Check the request after the action has read all of its fields.
 
         Raises:
-            RefusedError: with all that is wrong, unknown fields first.
+            RefusedError: A field is unknown, missing or invalid. The message lists all errors,
+                starting with the unknown fields.
         """
-        unknown = sorted(self.payload.keys() - self._known - {DASHBOARDS_OWN})
+        unknown = sorted(self.event.keys() - self._allowed_fields - {WIDGET_CONTEXT_FIELD})
         if unknown:
-            names = ", ".join(format_untrusted(name) for name in unknown[:MOST_SHOWN])
-            more = len(unknown) - MOST_SHOWN
-            names += f" and {more} more" if more > 0 else ""
-            knows = ", ".join(sorted(self._known - {"action"}))
-            self._wrong.insert(0, f"{self.verb} does not know {names}: it knows {knows}")
-        if self._wrong:
-            raise RefusedError("; ".join(self._wrong))
+            names = ", ".join(format_untrusted(name) for name in unknown[:MAX_LISTED_FIELDS])
+            omitted_count = len(unknown) - MAX_LISTED_FIELDS
+            names += f" and {omitted_count} more" if omitted_count > 0 else ""
+            allowed = ", ".join(sorted(self._allowed_fields - {"action"}))
+            self._errors.insert(0, f"{self.action} does not accept {names}: it accepts {allowed}")
+        if self._errors:
+            raise RefusedError("; ".join(self._errors))
 
-    def _text(
-        self, name: str, pattern: re.Pattern[str], means: str, bounds: str, default: str | None
+    def _read_string(
+        self, name: str, pattern: re.Pattern[str], description: str, hint: str, default: str | None
     ) -> str:
-        if not self.has(name) and default is not None:
+        """Return a string field that matches the pattern, or record an error and return "".
+
+        Args:
+            name: The name of the field.
+            pattern: The pattern that the value must match.
+            description: The expected value, for the error message.
+            hint: The valid format, which the message includes if the field is present but invalid.
+            default: The value to return if the field is missing. If None, the field is required.
+        """
+        if not self.has_field(name) and default is not None:
             return default
-        value = self.payload.get(name)
+        value = self.event.get(name)
         if isinstance(value, str) and pattern.match(value):
             return value
-        self._is_wrong(name, f"{means}, {bounds}" if name in self.payload else means)
+        self._add_field_error(name, f"{description}, {hint}" if name in self.event else description)
         return ""
 
-    def _is_wrong(self, name: str, means: str) -> None:
-        what = (
-            f"is {format_untrusted(self.payload[name])}" if name in self.payload else "is missing"
-        )
-        self.wrong(f"{name} {what}: {means}")
+    def _add_field_error(self, name: str, expected: str) -> None:
+        """Record an error that shows the field's actual value and describes the expected value."""
+        actual = format_untrusted(self.event[name]) if name in self.event else "missing"
+        self.add_error(f"{name} is {actual}: expected {expected}")
 
 
-def load_cluster(store: Store, fields: Payload) -> ClusterState:
-    """The state of the cluster that a request names; all its other fields were read before."""
-    cluster = fields.name("cluster", "the cluster")
-    fields.complete()
-    try:
-        snapshot = store.read(cluster)
-    except StoreError as error:
-        raise RefusedError(f"nothing was done, the state cannot be read: {error}") from error
-    if snapshot is None or (snapshot.is_empty and fields.verb != "history"):
-        raise RefusedError(
-            f"no cluster {cluster!r} is known: none of its nodes has reported",
-            RefusalCode.UNKNOWN_CLUSTER,
-        )
-    return snapshot
+def format_suffix(note: str) -> str:
+    """Return a space and the note in parentheses, or "" if the note is empty."""
+    return f" ({note})" if note else ""
 
 
-def find_address(snapshot: ClusterState, resource: str) -> Address:
-    """The address of a resource; of the only one where none is named, else of `eip`.
+def load_cluster(store: Store, payload: Payload) -> ClusterState:
+    """Read the `cluster` field, validate the whole request, and return that cluster's state.
+
+    The caller must read all other fields first, because validation rejects unread fields.
 
     Raises:
-        RefusedError: there is none.
+        RefusedError: The request is invalid, the table is unreadable, or the cluster is unknown.
     """
-    known = snapshot.addresses
-    resource = resource or (next(iter(known)) if len(known) == 1 else "eip")
-    if resource not in known:
-        has = f"; it has {', '.join(sorted(known))}" if known else ""
-        raise RefusedError(f"{snapshot.cluster_id} has no address for {resource!r}{has}")
-    return known[resource]
+    cluster_id = payload.read_name("cluster", "a cluster name")
+    payload.validate()
+    try:
+        state = store.read(cluster_id)
+    except StoreError as error:
+        raise RefusedError(f"cannot read the cluster state: {error}; nothing was done") from error
+    # The `leave` action empties a cluster's state, but the history stays available.
+    if state is None or (state.is_empty and payload.action != "history"):
+        message = f"unknown cluster {cluster_id!r}: none of its nodes has reported"
+        raise RefusedError(message, RefusalCode.UNKNOWN_CLUSTER)
+    return state
 
 
-def find_node(snapshot: ClusterState, name: str) -> Node:
-    """The node of a Pacemaker name or instance id."""
-    named = snapshot.find_nodes(name)
-    if not named:
-        raise RefusedError(f"{snapshot.cluster_id} has no node {name!r}")
-    if len(named) > 1:
-        ids = " and ".join(sorted(node.instance_id for node in named))
+def find_address(state: ClusterState, resource: str) -> Address:
+    """Return the floating IP that the named Pacemaker resource manages.
+
+    If `resource` is empty, return the cluster's only floating IP. If the cluster has several, use
+    the default resource name, `eip`.
+
+    Raises:
+        RefusedError: The cluster has no floating IP for the resource.
+    """
+    addresses = state.addresses
+    resource = resource or (next(iter(addresses)) if len(addresses) == 1 else "eip")
+    if resource not in addresses:
+        choices = f"; it has {', '.join(sorted(addresses))}" if addresses else ""
+        raise RefusedError(f"{state.cluster_id} has no address for {resource!r}{choices}")
+    return addresses[resource]
+
+
+def find_node(state: ClusterState, name: str) -> Node:
+    """Return the node that has the given Pacemaker node name or EC2 instance ID.
+
+    Raises:
+        RefusedError: No node matches, or several instances report the same node name.
+    """
+    matches = state.find_nodes(name)
+    if not matches:
+        raise RefusedError(f"{state.cluster_id} has no node {name!r}")
+    if len(matches) > 1:
+        instance_ids = " and ".join(sorted(node.instance_id for node in matches))
         raise RefusedError(
-            f"{name} is what {ids} call themselves: say which one by its instance id "
-            "(`remove-node` takes out one that is no more)"
+            f"{instance_ids} report the same node name {name}: specify an instance ID instead "
+            "(use `remove-node` to remove an instance that no longer exists)"
         )
-    return named[0]
+    return matches[0]
 
 
 def require_committed(outcome: Committed | Conflict) -> ClusterState:
-    """The state after a write; refuses where somebody else wrote first.
+    """Return the new state if a conditional write succeeded, and raise an error otherwise.
 
     Raises:
-        OvertakenError: nothing was written.
-        StoreUnansweredError: nobody can tell any more whether it was written.
+        ConflictError: A concurrent write came first, so this write changed nothing.
+        StoreError: It is unknown whether the write succeeded, because DynamoDB's response was lost
+            and another write changed the state before the retry.
     """
     if isinstance(outcome, Committed):
         return outcome.state
     if outcome.may_have_committed:
-        raise StoreError("DynamoDB's first answer was lost, and others wrote since")
-    raise ConflictError("the state changed meanwhile and nothing was done; ask again")
+        raise StoreError("DynamoDB's response was lost, and the state has changed since")
+    raise ConflictError("the state changed concurrently and nothing was done; try again")
