@@ -31,7 +31,9 @@ def test_the_shipped_sample_is_valid_once_the_three_settings_that_it_asks_for_ar
 
 
 def test_every_problem_is_in_one_message(tmp_path: Path) -> None:
-    text = "[agent]\nreport_seconds = 1\nfast_report_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
+    text = (
+        "[agent]\nreport_seconds = 1\nfast_report_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
+    )
     with pytest.raises(SettingsError) as caught:
         load(tmp_path, text, EIP_AGENT_SOCKET="relative")
     for word in (

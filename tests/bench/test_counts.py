@@ -1,4 +1,4 @@
-"""What a report and a look cost does not grow unseen; calls are counted in `integration/test_cost.py`."""
+"""The cost of a report and of a check does not grow unnoticed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The schemas of what is announced, and their samples; `tests/integration/alerts` checks real events."""
+"""The notification schemas and their samples. `tests/integration/alerts` checks real events."""
 
 from __future__ import annotations
 
