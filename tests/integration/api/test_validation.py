@@ -23,6 +23,7 @@ VERBS = (
     "plan, remove-node, resume, silence, status, switchover"
 )
 NAME = "at most 64 letters, digits, dots, dashes and underscores"
+TEXT = "at most 120 printable ASCII characters"
 A_TIME = "expected a time such as 2026-11-22T23:00:00Z"
 
 
@@ -128,8 +129,8 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
         (
             {"action": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
             [
-                "by is 'a\\n': expected the operator's name, at most 120 printable ASCII characters",
-                f"reason is '{'x' * 47}...: expected an explanation, at most 120 printable ASCII characters",
+                f"by is 'a\\n': expected the operator's name, {TEXT}",
+                f"reason is '{'x' * 47}...: expected an explanation, {TEXT}",
             ],
         ),
         (

@@ -108,10 +108,8 @@ def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     message = f"{state.cluster_id} was not paused"
     if original_until_ms > now_ms:
         message = f"{state.cluster_id} fails over automatically again"
-        paused_by = format_suffix(state.paused_by)
-        message += (
-            f"; its pause{paused_by} would have ended at {format_timestamp(original_until_ms)}"
-        )
+        until = format_timestamp(original_until_ms)
+        message += f"; its pause{format_suffix(state.paused_by)} would have ended at {until}"
     facts = HistoryFacts(by=payload.operator)
     for _ in range(MAX_ATTEMPTS):
         entry = history.build_entry(

@@ -361,14 +361,8 @@ def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
         if address.holder:
             caveat = f"whether Pacemaker keeps {address.resource} running there"
             message += f"; {caveat} without {failed_node.name} is not checked"
-        return {
-            **plan,
-            "to": None,
-            "rule": None,
-            "pacemaker": {},
-            "reasons": [],
-            "message": message,
-        }
+        plan |= {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
+        return {**plan, "message": message}
     decision = _simulate_failure(failed_node, context, set(readiness.next_nodes.values()))
     target_id = decision.holder if isinstance(decision, Grant) else None
     # The message shows only the first reason, so the nodes that block the failover come first.
@@ -376,7 +370,7 @@ def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
     node_reasons = readiness.node_reasons
     unready_ids = sorted(node_reasons, key=lambda node_id: node_id not in readiness.blocking_nodes)
     reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
-    reasons += filter(None, [readiness.reason, health.outage and health.outage.reason])
+    reasons += filter(None, [readiness.reason, health.outage.reason if health.outage else ""])
     reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
     # The message starts with the result, which matters most. If there is neither a target nor a
     # reason, the rule's message explains the result, such as a move that must finish first.
