@@ -1,4 +1,4 @@
-"""What an operator changed is in the history, with who did it and why."""
+"""Tests that the history records each operator action with its author and reason."""
 
 from __future__ import annotations
 
@@ -13,46 +13,48 @@ pytestmark = pytest.mark.long
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 
 
-def newest(cluster: Cluster) -> dict[str, Any]:
-    line = cluster.operate("history", limit=1)["entries"][0]
-    assert isinstance(line, dict)
-    return line
+def read_latest_entry(cluster: Cluster) -> dict[str, Any]:
+    entry = cluster.operate("history", limit=1)["entries"][0]
+    assert isinstance(entry, dict)
+    return entry
 
 
 @pytest.mark.parametrize(
-    ("author", "said"),
+    ("author", "suffix"),
     [
         ({}, ""),
         ({"by": "alice"}, " (by alice)"),
         ({"reason": "kernel update"}, " (“kernel update”)"),
         (AUTHOR, " (by alice: “kernel update”)"),
     ],
-    ids=["nobody", "by", "reason", "both"],
+    ids=["neither", "by", "reason", "both"],
 )
-def test_a_pause_and_its_end_are_told(cluster: Cluster, author: dict[str, str], said: str) -> None:
+def test_pause_and_resume_are_recorded_with_author_and_reason(
+    cluster: Cluster, author: dict[str, str], suffix: str
+) -> None:
     cluster.settle_on_n1()
-    answer = cluster.operate("pause", minutes=5, **author)
-    line = newest(cluster)
-    assert (line["kind"], line["rule"]) == ("update", "pause")
-    assert (line["resource"], line["term"]) == (ALL_RESOURCES, 0)
-    assert line["message"] == f"{answer['message']}{said}"
-    answer = cluster.operate("resume", **author)
-    line = newest(cluster)
-    assert (line["kind"], line["rule"]) == ("update", "resume")
-    assert line["message"] == f"{answer['message']}{said}"
+    response = cluster.operate("pause", minutes=5, **author)
+    entry = read_latest_entry(cluster)
+    assert (entry["kind"], entry["rule"]) == ("update", "pause")
+    assert (entry["resource"], entry["term"]) == (ALL_RESOURCES, 0)
+    assert entry["message"] == f"{response['message']}{suffix}"
+    response = cluster.operate("resume", **author)
+    entry = read_latest_entry(cluster)
+    assert (entry["kind"], entry["rule"]) == ("update", "resume")
+    assert entry["message"] == f"{response['message']}{suffix}"
 
 
-def test_what_resume_lets_go_comes_after_it(cluster: Cluster) -> None:
+def test_move_that_resume_unblocks_is_recorded_after_the_resume(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("pause", minutes=5)
     cluster.say(cluster.report("n1", cause="release"))
     cluster.say(cluster.keeps_claiming("n2", lost=()))
     cluster.operate("resume", **AUTHOR)
     moved, resumed, paused, _ = cluster.operate("history")["entries"]
-    assert [line["rule"] for line in (moved, resumed, paused)] == ["R061", "resume", "pause"]
+    assert [entry["rule"] for entry in (moved, resumed, paused)] == ["R061", "resume", "pause"]
 
 
-def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
+def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
     cluster.say(cluster.keeps_claiming("n2", lost=()))
@@ -69,30 +71,30 @@ def test_an_accepted_order_is_told_before_its_grant(cluster: Cluster) -> None:
     )
 
 
-def test_an_order_says_which_one_it_replaces(cluster: Cluster) -> None:
+def test_entry_of_a_new_request_names_the_request_that_it_replaces(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
     cluster.operate("failover", target="n2", request_id="ops-2", by="alice")
     replaced, first, _ = cluster.operate("history")["entries"]
-    it = f"{cluster.public_ip} (eip) from n1 to n2"
+    move = f"{cluster.public_ip} (eip) from n1 to n2"
     assert (first["rule"], first["message"]) == (
         "switchover",
-        f"failover request ops-1 was accepted: {it}",
+        f"failover request ops-1 was accepted: {move}",
     )
     assert replaced["message"] == (
-        f"failover request ops-2 was accepted: {it}; "
+        f"failover request ops-2 was accepted: {move}; "
         "failover request ops-1 ended: it was replaced by ops-2 (by alice)"
     )
 
 
-def test_a_failover_to_the_holder_withdraws_an_order_that_stands(cluster: Cluster) -> None:
+def test_failover_to_the_active_node_ends_the_pending_request(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
-    answer = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
-    assert (answer["outcome"], cluster.address.request) == ("moved", None)
+    response = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
+    assert (response["outcome"], cluster.address.request) == ("moved", None)
 
 
-def test_what_changes_nothing_is_not_told(cluster: Cluster) -> None:
+def test_actions_that_change_nothing_are_not_recorded(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     before = cluster.history()
     cluster.operate("failover", target="n2", dry_run=True, **AUTHOR)

@@ -1,4 +1,4 @@
-"""What `doctor` finds: of nodes, addresses, what holds a failover back, and what EC2 says."""
+"""Tests for the checks that `doctor` runs on nodes, addresses, failover readiness and EC2."""
 
 from __future__ import annotations
 
@@ -21,38 +21,38 @@ pytestmark = pytest.mark.long
 
 
 class TestDoctor:
-    def ill(self, local: Local, cluster: Cluster) -> dict[str, str]:
-        """The checks that do not hold, by their names."""
-        answer = local.query("doctor", cluster)
-        found = {c["check"]: c["message"] for c in answer["checks"] if not c["ok"]}
-        assert answer["outcome"] == ("problems" if found else "ok")
-        assert all(sentence in answer["message"] for sentence in found.values())
-        return found
+    def find_failed_checks(self, local: Local, cluster: Cluster) -> dict[str, str]:
+        """Run `doctor` and return the message of each failed check, keyed by check name."""
+        response = local.query("doctor", cluster)
+        failed = {c["check"]: c["message"] for c in response["checks"] if not c["ok"]}
+        assert response["outcome"] == ("problems" if failed else "ok")
+        assert all(message in response["message"] for message in failed.values())
+        return failed
 
-    def test_finds_a_calm_cluster_well_and_says_so_of_each_part(
+    def test_healthy_cluster_is_ok_with_a_message_for_each_check(
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
         cluster.say(cluster.runs("n1"))
         cluster.say(cluster.stands_by("n2"))
         since = aws.journal.now()
-        answer = cluster.operate("doctor")
-        assert answer["outcome"] == "ok", answer
-        said = [check["message"] for check in answer["checks"]]
-        it = f"{cluster.public_ip} (eip)"
-        assert said[:2] == [
-            f"n1 has {it} and runs the service.",
-            f"n2 could take over {it}: the EC2 dry run succeeded.",
+        response = cluster.operate("doctor")
+        assert response["outcome"] == "ok", response
+        messages = [check["message"] for check in response["checks"]]
+        address_label = f"{cluster.public_ip} (eip)"
+        assert messages[:2] == [
+            f"n1 has {address_label} and runs the service.",
+            f"n2 could take over {address_label}: the EC2 dry run succeeded.",
         ]
-        assert said[2].startswith("Membership is not verified yet")
-        assert said[3].startswith("A second stack could take ")
+        assert messages[2].startswith("Membership is not verified yet")
+        assert messages[3].startswith("A second stack could take ")
         assert (
-            answer["message"]
+            response["message"]
             == f"{cluster.id} is ok: the service is running on n1, and a failover would work."
         )
         assert cluster.moves(since) == []
 
-    def test_says_that_ec2_would_refuse(
+    def test_reports_a_dry_run_that_ec2_refuses(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -66,10 +66,13 @@ class TestDoctor:
             status=403,
         )
         assert (
-            "an EC2 dry run failed with UnauthorizedOperation" in self.ill(local, cluster)["node"]
+            "an EC2 dry run failed with UnauthorizedOperation"
+            in self.find_failed_checks(local, cluster)["node"]
         )
 
-    def test_says_that_ec2_has_the_address_elsewhere(self, cluster: Cluster, local: Local) -> None:
+    def test_reports_an_address_that_was_moved_outside_the_arbiter(
+        self, cluster: Cluster, local: Local
+    ) -> None:
         local.settle_on_n1(cluster)
         local.wait(60)
         local.hear(cluster.runs("n1"))
@@ -77,19 +80,19 @@ class TestDoctor:
         cluster.world.associate("n2")
         assert (
             "away from n1 outside the arbiter: EC2 showed it on eni-"
-            in self.ill(local, cluster)["down"]
+            in self.find_failed_checks(local, cluster)["down"]
         )
 
-    def test_does_not_take_ec2s_old_word_for_drift(
+    def test_stale_ec2_data_is_not_reported_as_drift(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1"))
         local.hear(cluster.stands_by("n2"))
         aws.faults.describe_lag_seconds = 600.0
-        assert self.ill(local, cluster) == {}
+        assert self.find_failed_checks(local, cluster) == {}
 
-    def test_says_why_ec2_refuses_a_move(
+    def test_reports_the_error_code_when_ec2_refuses_a_move(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -97,29 +100,29 @@ class TestDoctor:
         aws.faults.set("error", principal="local", operation="AssociateAddress", **refusal)
         local.hear(cluster.report("n1", cause="release"))
         local.hear(cluster.claims("n2", lost=()))
-        refuses = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
-        assert refuses in self.ill(local, cluster)["down"]
+        expected = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
+        assert expected in self.find_failed_checks(local, cluster)["down"]
 
-    def test_a_node_that_is_kept_out_on_purpose_is_named_and_no_problem(
+    def test_nofailover_node_is_listed_but_is_not_a_problem(
         self, new_cluster: Callable[..., Cluster], local: Local
     ) -> None:
         cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
         local.settle_on_n1(cluster)
-        answer = local.query("doctor", cluster)
-        assert answer["outcome"] == "ok"
-        assert "n3 is tagged nofailover." in [check["message"] for check in answer["checks"]]
+        response = local.query("doctor", cluster)
+        assert response["outcome"] == "ok"
+        assert "n3 is tagged nofailover." in [check["message"] for check in response["checks"]]
 
 
 class TestWithoutEc2:
-    """A visit is for an outage too: it ends within the function's time and says what it knows."""
+    """During an EC2 outage, `doctor` returns partial results before the function times out."""
 
-    def well(self, cluster: Cluster) -> None:
+    def make_healthy(self, cluster: Cluster) -> None:
         cluster.local.settle_on_n1(cluster)
         for report in (cluster.runs("n1"), cluster.stands_by("n2")):
             cluster.local.hear(report)
 
     @pytest.mark.parametrize("operation", ["DescribeAddresses", "AssociateAddress"])
-    def test_that_it_does_not_answer_is_a_failed_check_and_nothing_more_is_asked(
+    def test_ec2_timeout_fails_one_check_and_skips_the_remaining_ec2_checks(
         self, aws: EmbeddedAws, cluster: Cluster, operation: str
     ) -> None:
         cluster.settle_on_n1()
@@ -129,16 +132,16 @@ class TestWithoutEc2:
         since = aws.journal.now()
         invocation = aws.invoke("Api", {"action": "doctor", "cluster": cluster.id})
         assert aws.journal.now() - since < 9
-        answer = invocation.result
-        assert answer["outcome"] == "problems"
-        assert answer["message"] == "Some EC2 checks did not complete: ReadTimeoutError."
-        names = [check["check"] for check in answer["checks"]]
+        response = invocation.result
+        assert response["outcome"] == "problems"
+        assert response["message"] == "Some EC2 checks did not complete: ReadTimeoutError."
+        names = [check["check"] for check in response["checks"]]
         assert names.count("ec2") == 1
         assert "standby" not in names
 
-    def test_that_it_cannot_be_reached_is_told_too(self, cluster: Cluster, local: Local) -> None:
-        self.well(cluster)
-        nowhere = boto3.client(
+    def test_unreachable_ec2_endpoint_is_reported(self, cluster: Cluster, local: Local) -> None:
+        self.make_healthy(cluster)
+        unreachable_client = boto3.client(
             "ec2",
             region_name=cluster.aws.region,
             endpoint_url="http://127.0.0.1:1",
@@ -146,21 +149,27 @@ class TestWithoutEc2:
             aws_secret_access_key="nothing",
             config=EC2_CONFIG,
         )
-        answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, ec2=Ec2(nowhere))
-        assert answer["message"] == "Some EC2 checks did not complete: EndpointConnectionError."
+        response = local.dispatch(
+            {"action": "doctor", "cluster": cluster.id}, ec2=Ec2(unreachable_client)
+        )
+        assert response["message"] == "Some EC2 checks did not complete: EndpointConnectionError."
 
-    def test_no_call_begins_that_could_outlast_the_function(
+    def test_no_dry_run_starts_if_it_could_outlast_the_function_timeout(
         self, cluster: Cluster, local: Local
     ) -> None:
         call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
         seconds = cluster.aws.stack.resources["Api"].properties["Timeout"]
-        assert 1000 * int(seconds) > DRY_RUN_CUTOFF_MS + 2 * call_ms, "a dry run by each name"
-        self.well(cluster)
-        times = iter((0, 0))  # The start of the invocation, and the start of the EC2 checks.
+        assert 1000 * int(seconds) > DRY_RUN_CUTOFF_MS + 2 * call_ms, (
+            "the timeout must allow one dry run for each target ID"
+        )
+        self.make_healthy(cluster)
+        timestamps = iter((0, 0))  # The start of the invocation, and the start of the EC2 checks.
 
         def clock() -> int:
-            return local.now_ms + next(times, DRY_RUN_CUTOFF_MS + 1)
+            return local.now_ms + next(timestamps, DRY_RUN_CUTOFF_MS + 1)
 
-        slow = replace(local.arbiter, clock=clock)
-        answer = local.dispatch({"action": "doctor", "cluster": cluster.id}, arbiter=slow)
-        assert answer["message"] == "Some EC2 checks did not complete: the dry runs took too long."
+        slow_arbiter = replace(local.arbiter, clock=clock)
+        response = local.dispatch({"action": "doctor", "cluster": cluster.id}, arbiter=slow_arbiter)
+        assert (
+            response["message"] == "Some EC2 checks did not complete: the dry runs took too long."
+        )

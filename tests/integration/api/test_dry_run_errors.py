@@ -31,8 +31,8 @@ INCONCLUSIVE: dict[str, dict[str, Any]] = {
 }
 
 
-def fail_dry_runs(aws: EmbeddedAws, fault: dict[str, Any], **more: Any) -> None:
-    aws.faults.set(**fault, **more, principal="local", operation=ASSOCIATE)
+def fail_dry_runs(aws: EmbeddedAws, fault: dict[str, Any], **overrides: Any) -> None:
+    aws.faults.set(**fault, **overrides, principal="local", operation=ASSOCIATE)
 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)

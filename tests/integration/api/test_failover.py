@@ -1,4 +1,4 @@
-"""The samples of all verbs; what an order refuses, its request id, `cancel`, and `move-ip`."""
+"""Tests for the sample payloads, failover requests and their IDs, `cancel` and `move-ip`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from lab.embedded.cloud import EmbeddedAws
 ROOT = Path(__file__).parents[3]
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
-VERBS = (
+ACTIONS = (
     "cancel, doctor, failover, history, leave, list, move-ip, pause, "
     "plan, remove-node, resume, silence, status, switchover"
 )
@@ -46,24 +46,24 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     if payload["action"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Api", payload)
-    answer = invocation.result
-    if payload["action"] == "leave":  # understood, but these nodes need the arbiter
-        assert "sudo eip-agent setup --leave" in answer["message"]
+    response = invocation.result
+    if payload["action"] == "leave":  # The payload is valid, but the nodes have not left yet.
+        assert "sudo eip-agent setup --leave" in response["message"]
     else:
-        assert answer["outcome"] != "refused", answer
-    assert answer["message"]
+        assert response["outcome"] != "refused", response
+    assert response["message"]
     if "wait_seconds" in payload and not payload.get("dry_run"):
-        # No sample names its order: used a second time, it would do nothing.
-        assert (answer["outcome"], answer["request"]) == ("accepted", invocation.request_id)
-        assert cluster.world.holder() == "n1", "Pacemaker comes first"
+        # No sample sets a request ID, because the sample would then do nothing on its second use.
+        assert (response["outcome"], response["request"]) == ("accepted", invocation.request_id)
+        assert cluster.world.holder() == "n1", "the address must wait for Pacemaker"
 
 
-def test_there_is_a_sample_of_every_verb() -> None:
-    assert {json.loads(path.read_text())["action"] for path in SAMPLES} == set(VERBS.split(", "))
+def test_every_action_has_a_sample_payload() -> None:
+    assert {json.loads(path.read_text())["action"] for path in SAMPLES} == set(ACTIONS.split(", "))
 
 
 @pytest.mark.parametrize(
-    ("request_of", "why"),
+    ("fields", "template"),
     [
         ({"target": "n1"}, "n1 already has {ip}"),
         ({"target": "n2", "active_node": "n2"}, "n1 has {ip} (eip), not n2"),
@@ -75,16 +75,16 @@ def test_there_is_a_sample_of_every_verb() -> None:
         ),
     ],
 )
-def test_refuses_what_there_is_not(
-    aws: EmbeddedAws, cluster: Cluster, request_of: dict[str, str], why: str
+def test_failover_with_invalid_node_resource_or_cluster_is_refused(
+    aws: EmbeddedAws, cluster: Cluster, fields: dict[str, str], template: str
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.item(), aws.journal.now()
-    request = {"action": "failover", "cluster": cluster.id} | request_of
+    request = {"action": "failover", "cluster": cluster.id} | fields
     invocation = cluster.aws.invoke("Api", request)
-    expected = why.format(ip=cluster.public_ip, cluster=cluster.id)
+    expected = template.format(ip=cluster.public_ip, cluster=cluster.id)
     assert refused(invocation.result) == expected
-    assert [(line["message"], line["error"]) for line in lines(invocation, "WARNING")] == [
+    assert [(entry["message"], entry["error"]) for entry in lines(invocation, "WARNING")] == [
         ("Request refused", expected)
     ]
     assert cluster.item() == before
@@ -99,27 +99,27 @@ def web(cluster: Cluster, local: Local) -> Cluster:
 
 @pytest.fixture
 def group(new_cluster: NewCluster, local: Local) -> Cluster:
-    """n1 serves with two addresses of one group."""
+    """Return a cluster in which n1 is active with two addresses in one resource group."""
     cluster = new_cluster(resources=("eip", "vip"))
     for node, state in (("n1", "started"), ("n2", "stopped")):
-        local.hear(cluster.report(node, resources=grouped(state, state)))
+        local.hear(cluster.report(node, resources=build_group_states(state, state)))
     return cluster
 
 
-def grouped(eip: str, vip: str) -> dict[str, ResourceState]:
+def build_group_states(eip: str, vip: str) -> dict[str, ResourceState]:
     return {"eip": ResourceState(eip, 0, group="g"), "vip": ResourceState(vip, 0, group="g")}
 
 
-def test_the_address_follows_when_pacemaker_has_moved_the_resource(
-    web: Cluster, local: Local
-) -> None:
+def test_address_moves_after_pacemaker_moves_the_resource(web: Cluster, local: Local) -> None:
     local.switch_over(web)
     assert (web.world.holder(), web.address.rule, web.address.term) == ("n2", "R020", 2)
     assert web.address.request is None
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
-def test_force_overcomes_standby_and_no_more(web: Cluster, local: Local, dry_run: bool) -> None:
+def test_force_overrides_standby_mode_but_not_maintenance_mode(
+    web: Cluster, local: Local, dry_run: bool
+) -> None:
     online = web.stands_by("n2").pacemaker
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
     with pytest.raises(RefusedError, match="n2 is in maintenance mode, so it cannot take over"):
@@ -131,7 +131,7 @@ def test_force_overcomes_standby_and_no_more(web: Cluster, local: Local, dry_run
     assert (web.address.request is None) == dry_run
 
 
-def test_refuses_a_target_that_was_lost_and_has_not_answered_since(
+def test_forced_failover_is_refused_when_the_target_was_lost_and_has_not_reported_since(
     web: Cluster, local: Local
 ) -> None:
     local.hear(web.runs("n1", lost=("n2",)), after_seconds=5)
@@ -139,34 +139,42 @@ def test_refuses_a_target_that_was_lost_and_has_not_answered_since(
         local.order(web, force=True)
 
 
-@pytest.mark.parametrize("verb", ["failover", "move-ip"])
-def test_nothing_changes_by_a_dry_run_or_without_ec2s_yes(web: Cluster, verb: str) -> None:
+@pytest.mark.parametrize("action", ["failover", "move-ip"])
+def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster, action: str) -> None:
     web.say(web.stands_by("n1"))
     web.say(web.stands_by("n2"))
     before = web.table()
-    assert web.operate(verb, target="n2", dry_run=True)["outcome"] == "would-move"
+    assert web.operate(action, target="n2", dry_run=True)["outcome"] == "would-move"
     web.aws.faults.set(
         "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
-    assert "to n2: UnauthorizedOperation" in refused(web.operate(verb, target="n2", force=True))
+    assert "to n2: UnauthorizedOperation" in refused(web.operate(action, target="n2", force=True))
     assert (web.table(), web.world.holder()) == (before, "n1")
 
 
 class TestRequestIds:
-    def test_the_last_ones_are_not_carried_out_again(self, web: Cluster, local: Local) -> None:
-        given = [(f"n{2 - n % 2}", f"ops-{n}") for n in range(MAX_ENDED_REQUESTS + 1)]
-        for target, request_id in given:
+    def test_request_with_a_recently_used_id_is_not_run_again(
+        self, web: Cluster, local: Local
+    ) -> None:
+        requests = [(f"n{2 - n % 2}", f"ops-{n}") for n in range(MAX_ENDED_REQUESTS + 1)]
+        for target, request_id in requests:
             local.switch_over(web, target, request_id=request_id)
         before = web.item()
-        for target, request_id in given[1:]:
+        for target, request_id in requests[1:]:
             local.order(web, target, request_id=request_id)
         assert web.item() == before
         local.order(web, request_id="ops-0")
-        assert web.address.request is not None, "an older id is a new order's"
+        assert web.address.request is not None, (
+            "an ID that is no longer stored starts a new request"
+        )
 
-    @pytest.mark.parametrize("first", [Local.order, Local.switch_over], ids=["stands", "ended"])
-    def test_one_repeats_only_the_same_order(self, web: Cluster, local: Local, first: Any) -> None:
-        first(local, web)
+    @pytest.mark.parametrize(
+        "send_first_request", [Local.order, Local.switch_over], ids=["pending", "ended"]
+    )
+    def test_id_can_be_reused_only_for_the_same_request(
+        self, web: Cluster, local: Local, send_first_request: Any
+    ) -> None:
+        send_first_request(local, web)
         before = web.item()
         local.order(web, action="switchover", active_node="n1")
         assert local.order(web, dry_run=True)["outcome"] == "would-not-move"
@@ -176,55 +184,61 @@ class TestRequestIds:
         assert web.item() == before
 
 
-def test_cancel_ends_only_the_order_that_is_meant(web: Cluster, local: Local) -> None:
+def test_cancel_ends_only_the_specified_request(web: Cluster, local: Local) -> None:
     local.order(web)
     assert "is ops-1, not ops-2" in refused(web.operate("cancel", request="ops-2"))
     assert web.operate("cancel", request="ops-1")["outcome"] == "canceled"
     local.order(web)
     assert "no failover request is pending" in refused(web.operate("cancel")), (
-        "its id does not give it again"
+        "reusing the ID of a canceled request must not restart it"
     )
     local.order(web, request_id="ops-2")
     assert web.address.request is not None
 
 
-class TestAGroup:
-    def standing(self, group: Cluster) -> list[str]:
+class TestResourceGroup:
+    def list_pending_ids(self, group: Cluster) -> list[str]:
         return [a.request.id for a in group.snapshot.addresses.values() if a.request]
 
-    def test_has_one_order_whichever_address_is_named(self, group: Cluster, local: Local) -> None:
+    def test_group_has_one_request_regardless_of_the_address_specified(
+        self, group: Cluster, local: Local
+    ) -> None:
         local.order(group, resource="eip")
         local.order(group, resource="vip", request_id="ops-2")
         local.order(group, resource="vip")
-        assert self.standing(group) == ["ops-2"]
+        assert self.list_pending_ids(group) == ["ops-2"]
         assert group.operate("cancel", resource="vip")["request"] == "ops-2"
-        assert self.standing(group) == []
+        assert self.list_pending_ids(group) == []
 
     @pytest.mark.parametrize("resource", ["eip", "vip"])
-    def test_is_served_once_all_of_it_is(self, group: Cluster, local: Local, resource: str) -> None:
+    def test_request_is_pending_until_every_resource_has_started(
+        self, group: Cluster, local: Local, resource: str
+    ) -> None:
         local.order(group, resource=resource)
         for states in (("starting", "stopped"), ("started", "starting"), ("started", "started")):
-            assert self.standing(group) == ["ops-1"]
-            local.hear(group.report("n2", resources=grouped(*states)))
-        assert self.standing(group) == []
+            assert self.list_pending_ids(group) == ["ops-1"]
+            local.hear(group.report("n2", resources=build_group_states(*states)))
+        assert self.list_pending_ids(group) == []
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
 
-    def test_is_moved_by_hand_as_one(self, group: Cluster, local: Local) -> None:
-        local.hear(group.report("n1", resources=grouped("stopped", "stopped")))
-        assert move(group, local)["message"].count("is on n2") == 2
+    def test_move_ip_moves_all_addresses_of_the_group(self, group: Cluster, local: Local) -> None:
+        local.hear(group.report("n1", resources=build_group_states("stopped", "stopped")))
+        assert move_ip(group, local)["message"].count("is on n2") == 2
 
 
-def move(cluster: Cluster, local: Local, **more: Any) -> dict[str, Any]:
-    return local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", **more})
+def move_ip(cluster: Cluster, local: Local, **fields: Any) -> dict[str, Any]:
+    return local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", **fields})
 
 
-class TestMove:
-    def test_is_one_line_of_history_and_pins_nothing(self, web: Cluster, local: Local) -> None:
-        local.wait(60)  # no node needs to speak
-        assert (move(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
-        _, line = (line["message"]["S"] for line in web.history())
+class TestMoveIp:
+    def test_move_ip_writes_one_history_entry_and_does_not_pin_the_address(
+        self, web: Cluster, local: Local
+    ) -> None:
+        local.wait(60)  # `move-ip` does not require recent reports.
+        assert (move_ip(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
+        _, entry = (entry["message"]["S"] for entry in web.history())
         assert (
-            line
+            entry
             == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: moved manually (by alice)"
         )
         local.hear(web.stands_by("n2"))
@@ -232,15 +246,15 @@ class TestMove:
         local.hear(web.claims("n1", lost=()))
         assert web.world.holder() == "n1"
 
-    def test_is_refused_against_a_claim_an_order_or_a_move(
+    def test_move_ip_is_refused_during_a_claim_a_move_or_a_pending_request(
         self, web: Cluster, local: Local
     ) -> None:
         with pytest.raises(RefusedError, match="n1 runs the service and would take"):
-            move(web, local, force=True)
+            move_ip(web, local, force=True)
         local.hear(web.stands_by("n1"))
-        local.crashes(3, lambda: move(web, local))
+        local.crashes(3, lambda: move_ip(web, local))
         with pytest.raises(RefusedError, match="is being moved"):
-            move(web, local, force=True)
+            move_ip(web, local, force=True)
         local.order(web)
         with pytest.raises(RefusedError, match="failover request ops-1 is pending"):
-            move(web, local, force=True)
+            move_ip(web, local, force=True)

@@ -1,4 +1,4 @@
-"""`list`: every cluster in one answer, for a few calls, whatever is wrong with some of them."""
+"""Tests that `list` returns all clusters with few DynamoDB calls, even if some are unreadable."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 NAMES = [f"c{number:03d}" for number in range(300)]
-UNREAD = "The state of {} cannot be read. Reason: "
+UNREADABLE = "The state of {} cannot be read. Reason: "
 
 
-def nobody(item: Item) -> None:
+def remove_holder(item: Item) -> None:
     address = item["a"]["M"]["eip"]["M"]
     del address["h"], address["e"]
 
 
-def without_nodes(item: Item) -> None:
+def remove_nodes(item: Item) -> None:
     del item["m"]
 
 
-def absurd(item: Item) -> None:
+def corrupt_timestamp(item: Item) -> None:
     item["a"]["M"]["eip"]["M"]["ch"] = {"S": "yesterday"}
 
 
@@ -47,78 +47,82 @@ def settled(cluster: Cluster) -> Cluster:
 
 def format_problems(summary: dict[str, Any]) -> list[str]:
     """Return the message and the details of each problem in a cluster's summary."""
-    return [f"{each['message']} {each['details']}".rstrip() for each in summary["problems"]]
+    return [
+        f"{problem['message']} {problem['details']}".rstrip() for problem in summary["problems"]
+    ]
 
 
-def listed(cluster: Cluster, **request: Any) -> dict[str, Any]:
+def list_clusters(cluster: Cluster, **request: Any) -> dict[str, Any]:
     invocation = cluster.aws.invoke("Api", {"action": "list", **request})
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, dict)
     return invocation.result
 
 
-def test_300_clusters_are_seven_calls(settled: Cluster, local: Local) -> None:
-    with fleet(settled, NAMES, {"c123": nobody}):
-        answer = listed(settled)
+def test_listing_300_clusters_takes_seven_dynamodb_calls(settled: Cluster, local: Local) -> None:
+    with fleet(settled, NAMES, {"c123": remove_holder}):
+        response = list_clusters(settled)
         reader = DynamoDbFleetStore(local.dynamodb, settled.table_name)
-        # A busy machine may have the client repeat a call, which is counted once here.
+        # On a busy machine the client may retry a call. A retried call is counted once here.
         local.calls.made.clear()
         HealthChecker(local.arbiter.policy, now_ms).check_fleet(reader)
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
-    assert len(answer["clusters"]) == DEFAULT_CLUSTERS
-    assert answer["omitted"] == len(NAMES) - DEFAULT_CLUSTERS
-    assert answer["message"].startswith("DOWN: no node is serving c123 ")
-    assert answer["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
-    worst, well, *_ = answer["clusters"]
+    assert len(response["clusters"]) == DEFAULT_CLUSTERS
+    assert response["omitted"] == len(NAMES) - DEFAULT_CLUSTERS
+    assert response["message"].startswith("DOWN: no node is serving c123 ")
+    assert response["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
+    worst, healthy, *_ = response["clusters"]
     assert (worst["cluster"], worst["state"]) == ("c123", "down")
-    assert (well["cluster"], well["state"], well["problems"]) == ("c000", "ok", [])
+    assert (healthy["cluster"], healthy["state"], healthy["problems"]) == ("c000", "ok", [])
 
 
-def test_what_cannot_be_read_or_understood_is_down_and_says_why(settled: Cluster) -> None:
-    ill = {"b": without_nodes, "c": absurd}
-    with fleet(settled, ["a", "b", "c"], ill):
-        memory = DynamoDbFleetStore(settled.aws.client("dynamodb", "lab"), settled.table_name)
-        memory.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
-        answer = listed(settled)
-    said = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in answer["clusters"]}
-    assert said == {
-        "b": ("down", [UNREAD.format("b") + "the stored data is malformed: KeyError: 'm'."]),
-        "c": ("down", [said["c"][1][0]]),
-        "d": ("down", [UNREAD.format("d") + "the cluster is not in the table."]),
+def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(settled: Cluster) -> None:
+    mutations = {"b": remove_nodes, "c": corrupt_timestamp}
+    with fleet(settled, ["a", "b", "c"], mutations):
+        store = DynamoDbFleetStore(settled.aws.client("dynamodb", "lab"), settled.table_name)
+        store.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
+        response = list_clusters(settled)
+    by_cluster = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in response["clusters"]}
+    assert by_cluster == {
+        "b": ("down", [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'm'."]),
+        "c": ("down", [by_cluster["c"][1][0]]),
+        "d": ("down", [UNREADABLE.format("d") + "the cluster is not in the table."]),
         "a": ("ok", []),
     }
-    assert said["c"][1][0].startswith(UNREAD.format("c") + "TypeError: ")
-    assert list(said) == ["b", "c", "d", "a"]
+    assert by_cluster["c"][1][0].startswith(UNREADABLE.format("c") + "TypeError: ")
+    assert list(by_cluster) == ["b", "c", "d", "a"]
 
 
-class Throttled:
-    """A table that leaves keys out: all of them so often, the last one always."""
+class ThrottledTable:
+    """A table that processes no keys in the first `times` calls, and never the last key."""
 
     def __init__(self, client: Any, times: int) -> None:
-        self.client, self.times, self.asked = client, times, list[int]()
+        self.client, self.times, self.batch_sizes = client, times, list[int]()
 
-    def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's own name
+    def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's parameter name
         ((table, request),) = RequestItems.items()
-        self.asked.append(len(request["Keys"]))
+        self.batch_sizes.append(len(request["Keys"]))
         assert request["ConsistentRead"]
-        left = request["Keys"] if len(self.asked) <= self.times else request["Keys"][-1:]
-        keys = [key for key in request["Keys"] if key not in left]
-        found: dict[str, Any] = {"Responses": {table: []}}
+        unprocessed = (
+            request["Keys"] if len(self.batch_sizes) <= self.times else request["Keys"][-1:]
+        )
+        keys = [key for key in request["Keys"] if key not in unprocessed]
+        result: dict[str, Any] = {"Responses": {table: []}}
         if keys:
-            found = self.client.batch_get_item(
+            result = self.client.batch_get_item(
                 RequestItems={table: {"Keys": keys, "ConsistentRead": True}}
             )
-        return {**found, "UnprocessedKeys": {table: {"Keys": left}}}
+        return {**result, "UnprocessedKeys": {table: {"Keys": unprocessed}}}
 
 
-def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
+def test_unprocessed_keys_are_retried_a_limited_number_of_times(
     settled: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(fleet_store, "BACKOFF_BASE_SECONDS", 0)
-    throttled: Any = Throttled(local.dynamodb, times=1)
+    throttled: Any = ThrottledTable(local.dynamodb, times=1)
     with fleet(settled, ["a", "b"]):
         reads = list(DynamoDbFleetStore(throttled, settled.table_name).read_clusters(["a", "b"]))
-    assert throttled.asked == [4, 4, 1]
+    assert throttled.batch_sizes == [4, 4, 1]
     first, last = reads
     assert first.state is not None
     assert (last.state, last.error) == (
@@ -127,52 +131,48 @@ def test_what_dynamodb_leaves_out_is_asked_for_again_and_not_forever(
     )
 
 
-def test_a_table_that_answers_no_batch_makes_every_cluster_down(
-    aws: EmbeddedAws, settled: Cluster
-) -> None:
+def test_every_cluster_is_down_when_batch_reads_fail(aws: EmbeddedAws, settled: Cluster) -> None:
     with fleet(settled, ["a", "b"]):
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
-        answer = listed(settled)
-    assert [c["state"] for c in answer["clusters"]] == ["down"] * 2
-    assert answer["message"].startswith(UNREAD.format("a") + "DynamoDB call failed")
+        response = list_clusters(settled)
+    assert [c["state"] for c in response["clusters"]] == ["down"] * 2
+    assert response["message"].startswith(UNREADABLE.format("a") + "DynamoDB call failed")
 
 
-def test_a_table_that_does_not_answer_at_all_is_a_refusal_that_says_so(
-    aws: EmbeddedAws, settled: Cluster
-) -> None:
+def test_list_is_refused_when_all_dynamodb_calls_fail(aws: EmbeddedAws, settled: Cluster) -> None:
     aws.faults.set("error", service="dynamodb")
-    answer = listed(settled)
-    assert answer["outcome"] == "refused"
-    assert answer["message"].startswith("cannot read the table: DynamoDB call failed")
+    response = list_clusters(settled)
+    assert response["outcome"] == "refused"
+    assert response["message"].startswith("cannot read the table: DynamoDB call failed")
 
 
-def test_an_order_and_a_pause_are_told_as_status_tells_them(settled: Cluster) -> None:
+def test_pending_request_and_pause_are_listed_as_in_status(settled: Cluster) -> None:
     settled.operate("failover", target="n2", request_id="ops-1")
     settled.operate("pause", minutes=5, by="alice", reason="a drill")
     with fleet(settled, [settled.id]):
-        (said,) = listed(settled)["clusters"]
+        (summary,) = list_clusters(settled)["clusters"]
     status = settled.operate("status")
-    assert said["request"] == status["addresses"][0]["request"]
-    assert said["request"]["id"] == "ops-1"
-    assert (said["paused_until"], said["paused_until_ms"]) == (
+    assert summary["request"] == status["addresses"][0]["request"]
+    assert summary["request"]["id"] == "ops-1"
+    assert (summary["paused_until"], summary["paused_until_ms"]) == (
         status["paused_until"],
         status["paused_until_ms"],
     )
-    assert said["problems"] == [{**each, "since_ms": ANY} for each in status["problems"]]
-    order, pause = format_problems(said)
-    assert order.startswith(f"{settled.id}: the service is being moved to n2")
-    assert "Paused by alice: “a drill”." in pause
+    assert summary["problems"] == [{**problem, "since_ms": ANY} for problem in status["problems"]]
+    request_problem, pause_problem = format_problems(summary)
+    assert request_problem.startswith(f"{settled.id}: the service is being moved to n2")
+    assert "Paused by alice: “a drill”." in pause_problem
 
 
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])
-def test_a_limit_that_is_none_is_refused(settled: Cluster, limit: Any) -> None:
-    answer = listed(settled, limit=limit)
-    assert answer["outcome"] == "refused"
-    assert "expected an integer from 1 to 10000" in answer["message"]
+def test_invalid_limit_is_refused(settled: Cluster, limit: Any) -> None:
+    response = list_clusters(settled, limit=limit)
+    assert response["outcome"] == "refused"
+    assert "expected an integer from 1 to 10000" in response["message"]
 
 
-def test_the_limit_cuts_the_best_off(settled: Cluster) -> None:
-    with fleet(settled, ["a", "b", "c"], {"c": nobody}):
-        answer = listed(settled, limit=1)
-    assert [c["cluster"] for c in answer["clusters"]] == ["c"]
-    assert answer["omitted"] == 2
+def test_limit_omits_the_healthiest_clusters(settled: Cluster) -> None:
+    with fleet(settled, ["a", "b", "c"], {"c": remove_holder}):
+        response = list_clusters(settled, limit=1)
+    assert [c["cluster"] for c in response["clusters"]] == ["c"]
+    assert response["omitted"] == 2

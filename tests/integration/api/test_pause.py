@@ -1,4 +1,4 @@
-"""The operator's verbs that hold moves back and let them go again: pause, resume."""
+"""Tests for the `pause` and `resume` actions, which suspend and restore automatic failover."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from support.invocations import lines, rules
 from support.local_arbiter import Local
 
 
-def test_nothing_moves_while_paused_and_resume_decides_at_once(cluster: Cluster) -> None:
+def test_pause_blocks_a_move_and_resume_runs_it_immediately(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     assert cluster.operate("pause", minutes=5)["outcome"] == "paused"
     cluster.say(cluster.report("n1", cause="release"))
-    held_back = cluster.say(cluster.keeps_claiming("n2", lost=()))
-    assert rules(held_back) == ["R010"]
-    (line,) = lines(held_back)
-    assert "R061: n2 gets" in line["details"]
+    blocked = cluster.say(cluster.keeps_claiming("n2", lost=()))
+    assert rules(blocked) == ["R010"]
+    (entry,) = lines(blocked)
+    assert "R061: n2 gets" in entry["details"]
     assert cluster.world.holder() == "n1"
     assert cluster.operate("resume")["outcome"] == "resumed"
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
 
 
-def test_an_order_is_carried_out_while_paused(cluster: Cluster) -> None:
+def test_failover_request_runs_while_paused(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.operate("pause", minutes=5)
     assert cluster.operate("status")["paused_until_ms"] is not None
@@ -31,7 +31,7 @@ def test_an_order_is_carried_out_while_paused(cluster: Cluster) -> None:
     assert cluster.world.holder() == "n2"
 
 
-def test_a_pause_ends_by_itself(cluster: Cluster, local: Local) -> None:
+def test_pause_expires_after_its_duration(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
     local.hear(cluster.report("n1", cause="release"))
@@ -41,36 +41,40 @@ def test_a_pause_ends_by_itself(cluster: Cluster, local: Local) -> None:
     assert cluster.world.holder() == "n2"
 
 
-def test_a_pause_is_never_shortened_without_a_word(cluster: Cluster, local: Local) -> None:
+def test_pause_can_be_extended_but_not_shortened(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
-    long = local.operate({**pause, "minutes": 120})
+    first = local.operate({**pause, "minutes": 120})
     before = cluster.table()
     local.wait(60)
-    with pytest.raises(RefusedError) as refused:
+    with pytest.raises(RefusedError) as refusal:
         local.operate({**pause, "minutes": 1})
-    assert str(refused.value) == (
-        f"{cluster.id} is already paused until {format_timestamp(long['until_ms'])}; "
+    assert str(refusal.value) == (
+        f"{cluster.id} is already paused until {format_timestamp(first['until_ms'])}; "
         "to shorten the pause, `resume` first"
     )
     assert cluster.table() == before
     longer = local.operate({**pause, "minutes": 180})
     assert longer["message"].endswith(
-        f"; it was previously paused until {format_timestamp(long['until_ms'])}"
+        f"; it was previously paused until {format_timestamp(first['until_ms'])}"
     )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
     local.operate({"action": "resume", "cluster": cluster.id})
     assert "before" not in local.operate({**pause, "minutes": 1})["message"]
     local.wait(61)
-    assert "before" not in local.operate({**pause, "minutes": 1})["message"], "it has ended"
+    assert "before" not in local.operate({**pause, "minutes": 1})["message"], (
+        "the last pause expired"
+    )
 
 
-def test_what_ends_nothing_says_so(cluster: Cluster) -> None:
+def test_resume_reports_that_the_cluster_was_not_paused(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     assert "was not paused" in cluster.operate("resume")["message"]
 
 
-def test_a_pause_says_who_and_status_has_what_it_replaced(cluster: Cluster, local: Local) -> None:
+def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
+    cluster: Cluster, local: Local
+) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
     first = local.operate({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})

@@ -1,4 +1,4 @@
-"""The invoke of an order says who serves, why not, or what Pacemaker is doing."""
+"""Tests for the outcome and progress that the response to a failover request reports."""
 
 from __future__ import annotations
 
@@ -13,80 +13,93 @@ from support.local_arbiter import Local
 
 pytestmark = pytest.mark.long
 
-Ask = Callable[..., str]
+SendRequest = Callable[..., str]
 
 
 @pytest.fixture
-def ask(cluster: Cluster, local: Local) -> Ask:
-    """Gives order ops-1, and its outcome; each of these reports comes while the function sleeps."""
+def send_request(cluster: Cluster, local: Local) -> SendRequest:
+    """Return a function that sends failover request ops-1 and returns its outcome and message.
+
+    Each time the API function sleeps, one of the given reports arrives.
+    """
     local.settle_on_n1(cluster)
     request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
 
     def invoke(*reports: NodeReport) -> str:
-        coming = list(reports)
+        queued = list(reports)
 
         def sleep(_seconds: float) -> None:
             local.wait(1)
-            if coming:
-                local.hear(coming.pop(0), after_seconds=0)
+            if queued:
+                local.hear(queued.pop(0), after_seconds=0)
 
         return "{outcome}: {message}".format(**local.dispatch(request, "ops-1", sleep=sleep))
 
     return invoke
 
 
-def test_who_serves_and_the_same_when_asked_again(cluster: Cluster, ask: Ask) -> None:
-    said = ask(cluster.stands_by("n1"), cluster.claims("n2", lost=()), cluster.runs("n2"))
-    assert said == f"moved: served by n2 after 3.0 s; {cluster.public_ip} (eip) is on n2"
-    assert ask() == said
+def test_completed_request_names_the_active_node_and_repeats_its_response(
+    cluster: Cluster, send_request: SendRequest
+) -> None:
+    response = send_request(
+        cluster.stands_by("n1"), cluster.claims("n2", lost=()), cluster.runs("n2")
+    )
+    assert response == f"moved: served by n2 after 3.0 s; {cluster.public_ip} (eip) is on n2"
+    assert send_request() == response
 
 
 @pytest.mark.parametrize(
-    ("state", "said"),
+    ("state", "expected"),
     [
         ("seen", "accepted: n2 is checking with Pacemaker whether it can run eip; "),
         ("moving", "accepted: Pacemaker is moving the service to n2: eip is started on n1 and "),
         ("failed", "ended: n2 did not take over: its agent reports “a ban”; "),
     ],
 )
-def test_what_the_target_says(cluster: Cluster, ask: Ask, state: str, said: str) -> None:
-    assert ask(
+def test_response_shows_the_progress_that_the_target_reports(
+    cluster: Cluster, send_request: SendRequest, state: str, expected: str
+) -> None:
+    assert send_request(
         cluster.stands_by("n2", request=RequestProgress("ops-1", state, "a ban"))
-    ).startswith(said)
+    ).startswith(expected)
 
 
-def test_while_all_nodes_are_silent(ask: Ask, local: Local) -> None:
-    began_ms = local.now_ms
-    assert ask().startswith("accepted: n2 has not seen the request yet")
-    assert local.now_ms - began_ms == 15_000
-    assert ask().startswith("ended: n2 stopped reporting")
+def test_request_is_accepted_and_then_ends_when_no_node_reports(
+    send_request: SendRequest, local: Local
+) -> None:
+    started_ms = local.now_ms
+    assert send_request().startswith("accepted: n2 has not seen the request yet")
+    assert local.now_ms - started_ms == 15_000
+    assert send_request().startswith("ended: n2 stopped reporting")
 
 
 @pytest.mark.parametrize(
-    ("request_", "why"),
+    ("request_", "reason"),
     [
         ({"action": "cancel"}, "it was canceled"),
         ({"action": "failover", "target": "n1"}, "it was replaced by o"),
     ],
 )
-def test_what_another_operator_did(
-    cluster: Cluster, local: Local, ask: Ask, request_: dict[str, Any], why: str
+def test_response_names_the_operator_who_canceled_or_replaced_the_request(
+    cluster: Cluster, local: Local, send_request: SendRequest, request_: dict[str, Any], reason: str
 ) -> None:
     local.order(cluster)
     local.operate({"cluster": cluster.id, "by": "bob", **request_}, "o")
-    assert ask().startswith(f"ended: {why} (by bob)")
+    assert send_request().startswith(f"ended: {reason} (by bob)")
 
 
-def test_without_the_history_it_is_unknown(cluster: Cluster, local: Local, ask: Ask) -> None:
+def test_outcome_is_unknown_when_the_history_cannot_be_read(
+    cluster: Cluster, local: Local, send_request: SendRequest
+) -> None:
     local.switch_over(cluster)
     cluster.aws.faults.set("throttle", service="dynamodb", operation="Query")
-    assert ask().startswith("unknown: the failover request has ended")
+    assert send_request().startswith("unknown: the failover request has ended")
     assert cluster.operate("history")["outcome"] == "refused"
 
 
 def test_request_reports_an_address_that_was_removed_concurrently(
-    cluster: Cluster, local: Local, ask: Ask, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, local: Local, send_request: SendRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     removed = replace(cluster.snapshot, addresses={})
     monkeypatch.setattr(type(local.arbiter), "reconcile_after_command", lambda *_: removed)
-    assert ask().endswith("eip has no address")
+    assert send_request().endswith("eip has no address")

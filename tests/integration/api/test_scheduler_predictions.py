@@ -1,4 +1,4 @@
-"""What a node's Pacemaker would do, beside the rules: in plan, doctor and the fitness of orders."""
+"""Tests for how `plan`, `doctor` and failover requests use Pacemaker's scheduler predictions."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ BANNED = {
     "reason": BAN,
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
-UNASKED = {"could_run": None, "next_node": None}
-COULD_NOT = f"n2 cannot run eip: Pacemaker reports “{BAN}”"
+NO_PREDICTION = {"could_run": None, "next_node": None}
+CANNOT_RUN = f"n2 cannot run eip: Pacemaker reports “{BAN}”"
 
 
-def heard(cluster: Cluster, local: Local, **word: Any) -> None:
-    """n1 holds and runs it, and n2 stands by and says this of its Pacemaker."""
+def report_prediction(cluster: Cluster, local: Local, **prediction: Any) -> None:
+    """Make n1 the active node and n2 a standby node that reports the given prediction."""
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", for_ms=0))
-    local.hear(cluster.stands_by("n2", **word))
+    local.hear(cluster.stands_by("n2", **prediction))
 
 
 def plan(local: Local, cluster: Cluster) -> dict[str, Any]:
@@ -36,51 +36,51 @@ def plan(local: Local, cluster: Cluster) -> dict[str, Any]:
     return dict(address)
 
 
-def test_a_ban_makes_doctor_ill_and_its_end_makes_it_well(cluster: Cluster, local: Local) -> None:
-    heard(cluster, local, **BANNED)
-    answer = local.query("doctor", cluster)
-    assert (answer["outcome"], COULD_NOT in answer["message"]) == ("problems", True)
+def test_doctor_reports_a_problem_until_the_ban_is_cleared(cluster: Cluster, local: Local) -> None:
+    report_prediction(cluster, local, **BANNED)
+    response = local.query("doctor", cluster)
+    assert (response["outcome"], CANNOT_RUN in response["message"]) == ("problems", True)
     local.hear(cluster.stands_by("n2"))
     assert local.query("doctor", cluster)["outcome"] == "ok"
 
 
-def test_a_plan_tells_that_nobody_would_serve(cluster: Cluster, local: Local) -> None:
-    heard(cluster, local, **BANNED)
-    address = plan(local, cluster)
-    assert (address["to"], address["rule"]) == (None, "R999")
-    assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [COULD_NOT])
-    nobody = f"no node would serve {cluster.public_ip} (eip): {COULD_NOT}"
-    assert address["message"] == f"if n1 fails now, {nobody}; Pacemaker starts eip nowhere"
-
-
-def test_a_plan_tells_that_nobody_said_what_pacemaker_would_do(
+def test_plan_predicts_that_no_node_would_serve_when_the_standby_node_is_banned(
     cluster: Cluster, local: Local
 ) -> None:
-    heard(cluster, local, **UNASKED)
+    report_prediction(cluster, local, **BANNED)
+    address = plan(local, cluster)
+    assert (address["to"], address["rule"]) == (None, "R999")
+    assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [CANNOT_RUN])
+    expected = f"no node would serve {cluster.public_ip} (eip): {CANNOT_RUN}"
+    assert address["message"] == f"if n1 fails now, {expected}; Pacemaker starts eip nowhere"
+
+
+def test_plan_notes_when_no_node_has_reported_a_prediction(cluster: Cluster, local: Local) -> None:
+    report_prediction(cluster, local, **NO_PREDICTION)
     address = plan(local, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
     assert "no node has reported where Pacemaker starts eip" in address["message"]
     assert address["reasons"] == ["n2 has not yet reported where Pacemaker would start eip"]
 
 
-def test_a_plan_follows_pacemaker_where_the_rules_would_prefer_another_node(
+def test_plan_follows_pacemaker_when_the_rules_prefer_another_node(
     new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:priority": "5"}})
-    heard(cluster, local)
+    report_prediction(cluster, local)
     local.hear(cluster.stands_by("n3", next_node="n2"))
     address = plan(local, cluster)
     assert (address["to"], address["pacemaker"]) == ("n2", {"n2": "n2", "n3": "n2"})
 
 
-def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
+def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
     new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
-    heard(cluster, local, next_node="n3")
+    report_prediction(cluster, local, next_node="n3")
     local.hear(cluster.stands_by("n3"))
-    assert plan(local, cluster)["to"] == "n2", "Pacemaker tries it next"
-    heard(cluster, local, next_node="n3", could_run=False)
+    assert plan(local, cluster)["to"] == "n2", "Pacemaker tries n2 after n3"
+    report_prediction(cluster, local, next_node="n3", could_run=False)
     address = plan(local, cluster)
     assert address["to"] is None
     assert address["message"].startswith("if n1 fails now, no node would serve ")
@@ -88,11 +88,11 @@ def test_a_plan_tells_where_the_address_does_not_follow_pacemaker(
     assert "n3 is tagged nofailover" in address["reasons"]
 
 
-def test_a_plan_tells_that_the_nodes_differ(
+def test_plan_notes_when_the_predictions_of_the_nodes_differ(
     new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3)
-    heard(cluster, local)
+    report_prediction(cluster, local)
     local.hear(cluster.stands_by("n3"))
     assert (
         "the nodes disagree on where Pacemaker starts eip (n2 says n2, n3 says n3)"
@@ -100,27 +100,23 @@ def test_a_plan_tells_that_the_nodes_differ(
     )
 
 
-def test_an_order_to_a_node_that_could_not_run_it_takes_force(
-    cluster: Cluster, local: Local
-) -> None:
-    heard(cluster, local, **BANNED)
-    with pytest.raises(RefusedError, match=COULD_NOT):
+def test_failover_to_a_banned_node_requires_force(cluster: Cluster, local: Local) -> None:
+    report_prediction(cluster, local, **BANNED)
+    with pytest.raises(RefusedError, match=CANNOT_RUN):
         local.order(cluster)
     assert local.order(cluster, force=True)["outcome"] == "accepted"
 
 
-def test_a_claim_is_granted_whatever_the_scheduler_said(cluster: Cluster, local: Local) -> None:
-    heard(cluster, local, **BANNED)
+def test_claim_is_granted_regardless_of_the_prediction(cluster: Cluster, local: Local) -> None:
+    report_prediction(cluster, local, **BANNED)
     local.hear(cluster.report("n1", cause="release", for_ms=0))
     local.hear(cluster.claims("n2", lost=(), **BANNED))
     assert (cluster.holder, cluster.address.rule) == ("n2", "R061")
 
 
-def test_a_plan_does_not_count_on_the_node_that_has_just_died(
-    cluster: Cluster, local: Local
-) -> None:
-    """Its last word, some seconds ago, was that it runs the service."""
-    heard(cluster, local)
+def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: Local) -> None:
+    """The last report of n1 is only seconds old and shows the service as running."""
+    report_prediction(cluster, local)
     local.hear(local.n1_dies(cluster))
     local.hear(cluster.runs("n2", lost=("n1",), for_ms=0))
     (address,) = local.query("plan", cluster, node="n2")["addresses"]

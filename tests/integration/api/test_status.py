@@ -1,4 +1,4 @@
-"""What `status` says: who holds what, who speaks, what stands, and what the rules say now."""
+"""Tests for the addresses, nodes, pending requests and problems that `status` returns."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from support.local_arbiter import Local
 from lab.embedded.cloud import EmbeddedAws
 
 
-def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
+def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
@@ -40,7 +40,7 @@ def test_status_says_who_holds_what_who_speaks_and_what_the_rules_say(
     assert cluster.table() == before
 
 
-def test_says_until_when_the_cluster_is_paused(cluster: Cluster, local: Local) -> None:
+def test_status_shows_when_the_pause_ends(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     paused = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
     status = local.operate({"action": "status", "cluster": cluster.id})
@@ -52,10 +52,12 @@ def test_says_until_when_the_cluster_is_paused(cluster: Cluster, local: Local) -
     assert f"{paused['until'][11:16]} UTC" in status["message"]
 
 
-def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -> None:
+def test_status_shows_the_pending_request_and_when_it_expires(
+    cluster: Cluster, local: Local
+) -> None:
     local.settle_on_n1(cluster)
-    order = {"cluster": cluster.id, "active_node": "n1", "target": "n2", "request_id": "ops-1"}
-    local.operate({"action": "switchover", **order})
+    request = {"cluster": cluster.id, "active_node": "n1", "target": "n2", "request_id": "ops-1"}
+    local.operate({"action": "switchover", **request})
     issued_ms = local.now_ms
     (address,) = local.operate({"action": "status", "cluster": cluster.id})["addresses"]
     assert address["request"] == {
@@ -68,7 +70,7 @@ def test_says_what_order_stands_and_until_when(cluster: Cluster, local: Local) -
     assert datetime.fromisoformat(address["request"]["until"]).tzinfo is not None
 
 
-def test_does_not_say_that_an_address_is_where_it_only_goes(
+def test_status_shows_the_address_as_moving_when_ec2_refuses_the_move(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -80,7 +82,9 @@ def test_does_not_say_that_an_address_is_where_it_only_goes(
     assert f"EC2 refused to move {cluster.public_ip} to n2" in status["message"]
 
 
-def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, local: Local) -> None:
+def test_status_starts_with_the_problems_and_shows_when_they_began(
+    cluster: Cluster, local: Local
+) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2"))
@@ -98,10 +102,10 @@ def test_says_what_is_wrong_before_all_else_and_since_when(cluster: Cluster, loc
     assert (silent["subject"], silent["cause"]) == (cluster.instance("n2"), down["key"])
 
 
-def test_a_node_that_another_one_lost_is_silent_before_its_last_report_is_old(
+def test_node_lost_by_a_peer_is_silent_before_its_report_deadline(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.stands_by("n2", lost=("n1",)), after_seconds=3)  # lost 2 s ago
+    local.hear(cluster.stands_by("n2", lost=("n1",)), after_seconds=3)  # n2 lost contact 2 s ago.
     nodes = local.operate({"action": "status", "cluster": cluster.id})["nodes"]
     assert {node["node"]: node["silent"] for node in nodes} == {"n1": True, "n2": False}

@@ -1,4 +1,4 @@
-"""What an operator's request may say, and in which words one that is not whole is refused."""
+"""Tests for the validation of API requests and for the resulting error messages."""
 
 from __future__ import annotations
 
@@ -18,30 +18,33 @@ from lab.embedded.cloud import EmbeddedAws
 
 pytestmark = pytest.mark.long
 
-VERBS = (
+ACTIONS = (
     "cancel, doctor, failover, history, leave, list, move-ip, pause, "
     "plan, remove-node, resume, silence, status, switchover"
 )
-NAME = "at most 64 letters, digits, dots, dashes and underscores"
+NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 TEXT = "at most 120 printable ASCII characters"
-A_TIME = "expected a time such as 2026-11-22T23:00:00Z"
+TIME_FORMAT = "expected a time such as 2026-11-22T23:00:00Z"
 
 
 @pytest.mark.parametrize(
-    ("has", "meant"), [(["web-ip"], "web-ip"), (["eip", "vip"], "eip"), (["vip", "web-ip"], None)]
+    ("resources", "expected"),
+    [(["web-ip"], "web-ip"), (["eip", "vip"], "eip"), (["vip", "web-ip"], None)],
 )
-def test_without_a_resource_the_only_address_is_meant_or_that_of_eip(
-    has: list[str], meant: str | None
+def test_resource_defaults_to_the_only_address_or_to_eip(
+    resources: list[str], expected: str | None
 ) -> None:
-    known = replace(snapshot(), addresses={name: address(resource=name) for name in has})
-    if meant:
-        assert find_address(known, "").resource == meant
+    state = replace(snapshot(), addresses={name: address(resource=name) for name in resources})
+    if expected:
+        assert find_address(state, "").resource == expected
         return
     with pytest.raises(RefusedError, match="web has no address for 'eip'; it has vip, web-ip"):
-        find_address(known, "")
+        find_address(state, "")
 
 
-def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) -> None:
+def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
+    aws: EmbeddedAws, cluster: Cluster
+) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
     assert refused(cluster.operate("failover", target="n2", dryrun=True)) == (
@@ -54,7 +57,7 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
 
 
 @pytest.mark.parametrize(
-    ("verb", "request_", "knows"),
+    ("action", "request_", "accepted_fields"),
     [
         ("status", {}, "cluster"),
         ("history", {}, "cluster, limit"),
@@ -68,23 +71,23 @@ def test_a_mistyped_dry_run_moves_nothing(aws: EmbeddedAws, cluster: Cluster) ->
         ("move-ip", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
     ],
 )
-def test_no_verb_takes_a_field_that_it_does_not_know(
-    cluster: Cluster, verb: str, request_: dict[str, Any], knows: str
+def test_action_refuses_unknown_fields(
+    cluster: Cluster, action: str, request_: dict[str, Any], accepted_fields: str
 ) -> None:
     cluster.settle_on_n1()
     before = cluster.table()
-    odd = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
-    reason = refused(cluster.operate(verb, **request_, **odd))
-    assert reason.startswith(f"{verb} does not accept '\\x07', 'a', 'b' and 2 more: ")
-    assert reason.endswith(f": it accepts {knows}")
+    unknown_fields = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
+    reason = refused(cluster.operate(action, **request_, **unknown_fields))
+    assert reason.startswith(f"{action} does not accept '\\x07', 'a', 'b' and 2 more: ")
+    assert reason.endswith(f": it accepts {accepted_fields}")
     assert cluster.table() == before
 
 
-def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None:
+def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     context = {"dashboardName": "eip-arbiter", "theme": "dark"}
-    answer = cluster.operate("failover", target="n2", dry_run=True, widgetContext=context)
-    assert answer["outcome"] == "would-move"
+    response = cluster.operate("failover", target="n2", dry_run=True, widgetContext=context)
+    assert response["outcome"] == "would-move"
 
 
 @pytest.mark.parametrize(
@@ -107,7 +110,7 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
         ),
         (
             {"action": "doctor", "cluster": "<b>"},
-            [f"cluster is '<b>': expected a cluster name, {NAME}"],
+            [f"cluster is '<b>': expected a cluster name, {NAME_FORMAT}"],
         ),
         (
             {"action": "switchover", "cluster": "web", "target": "n2", "wait_seconds": 16},
@@ -116,15 +119,15 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
         (
             {"action": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
             [
-                f"target is '': expected the node to move the address to, {NAME}",
+                f"target is '': expected the node to move the address to, {NAME_FORMAT}",
                 "force is 'yes': expected true or false",
-                f"resource is 7: expected a Pacemaker resource name, {NAME}",
-                f"cluster is 'a b': expected a cluster name, {NAME}",
+                f"resource is 7: expected a Pacemaker resource name, {NAME_FORMAT}",
+                f"cluster is 'a b': expected a cluster name, {NAME_FORMAT}",
             ],
         ),
         (
             {"action": "failover", "cluster": "web", "target": "n2", "request_id": {}},
-            [f"request_id is {{}}: expected an ID for this request, {NAME}"],
+            [f"request_id is {{}}: expected an ID for this request, {NAME_FORMAT}"],
         ),
         (
             {"action": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
@@ -145,20 +148,20 @@ def test_a_button_of_the_dashboard_is_no_unknown_field(cluster: Cluster) -> None
             {"action": "cancel", "resource": "<b>", "x": 1},
             [
                 "cancel does not accept 'x': it accepts by, cluster, reason, request, resource",
-                f"resource is '<b>': expected a Pacemaker resource name, {NAME}",
+                f"resource is '<b>': expected a Pacemaker resource name, {NAME_FORMAT}",
                 "cluster is missing: expected a cluster name",
             ],
         ),
     ],
 )
-def test_all_that_is_wrong_with_a_request_is_said_at_once(
+def test_all_validation_errors_are_returned_together(
     aws: EmbeddedAws, payload: dict[str, Any], problems: list[str]
 ) -> None:
     assert refused(aws.invoke("Api", payload).result).split("; ") == problems
 
 
 @pytest.mark.parametrize(
-    ("payload", "what"),
+    ("payload", "shown_action"),
     [
         (None, "missing"),
         ([], "missing"),
@@ -168,26 +171,28 @@ def test_all_that_is_wrong_with_a_request_is_said_at_once(
         ({"action": [1]}, "[1]"),
     ],
 )
-def test_an_unknown_verb_is_repeated_with_the_known_ones(
-    aws: EmbeddedAws, payload: Any, what: str
+def test_unknown_action_is_refused_with_the_list_of_valid_actions(
+    aws: EmbeddedAws, payload: Any, shown_action: str
 ) -> None:
     reason = refused(aws.invoke("Api", payload).result)
-    assert reason == f"action is {what}: expected one of {VERBS}"
+    assert reason == f"action is {shown_action}: expected one of {ACTIONS}"
 
 
 class TestPauseUntil:
-    def test_a_time_is_as_good_as_minutes(self, cluster: Cluster, local: Local) -> None:
+    def test_pause_accepts_an_end_time_instead_of_minutes(
+        self, cluster: Cluster, local: Local
+    ) -> None:
         local.settle_on_n1(cluster)
         until = datetime.fromtimestamp((local.now_ms + 90_100) / 1000, UTC)
         request = {"action": "pause", "cluster": cluster.id, "until": until.isoformat()}
-        answer = local.operate(request)
-        assert answer["until_ms"] == int(until.timestamp() * 1000)
-        assert datetime.fromisoformat(answer["until"]) == until
-        assert cluster.snapshot.paused_until_ms == answer["until_ms"]
-        assert "paused for 2 min" in answer["message"]
+        response = local.operate(request)
+        assert response["until_ms"] == int(until.timestamp() * 1000)
+        assert datetime.fromisoformat(response["until"]) == until
+        assert cluster.snapshot.paused_until_ms == response["until_ms"]
+        assert "paused for 2 min" in response["message"]
 
     @pytest.mark.parametrize(
-        ("until", "why"),
+        ("until", "suffix"),
         [
             ("2026-11-22T13:00:00Z", ", which is in the past: it is now 2026-11-22T13:00:00.000Z"),
             (
@@ -195,20 +200,20 @@ class TestPauseUntil:
                 ", which is in the past: it is now 2026-11-22T13:00:00.000Z",
             ),
             ("2026-11-29T13:00:01Z", ", which is more than 7 days ahead"),
-            ("2026-11-22T14:00:00", f", which has no time zone: {A_TIME}"),
-            ("tomorrow", f": {A_TIME}"),
-            (1_795_356_000, f": {A_TIME}"),
-            (None, f": {A_TIME}"),
+            ("2026-11-22T14:00:00", f", which has no time zone: {TIME_FORMAT}"),
+            ("tomorrow", f": {TIME_FORMAT}"),
+            (1_795_356_000, f": {TIME_FORMAT}"),
+            (None, f": {TIME_FORMAT}"),
         ],
         ids=["now", "past", "too far", "no zone", "no time", "a number", "null"],
     )
-    def test_a_time_that_is_none_to_wait_for_is_refused_with_a_reason_of_its_own(
-        self, cluster: Cluster, local: Local, until: Any, why: str
+    def test_invalid_end_time_is_refused_with_a_specific_reason(
+        self, cluster: Cluster, local: Local, until: Any, suffix: str
     ) -> None:
         local.settle_on_n1(cluster)
         local.now_ms = 1_795_352_400_000
         request = {"action": "pause", "cluster": cluster.id, "until": until}
         with pytest.raises(RefusedError) as refusal:
             local.dispatch(request)
-        assert str(refusal.value) == f"until is {format_untrusted(until)}{why}"
+        assert str(refusal.value) == f"until is {format_untrusted(until)}{suffix}"
         assert cluster.snapshot.paused_until_ms == 0

@@ -1,4 +1,4 @@
-"""Verbs whose write others come before: nodes report while an operator asks."""
+"""Tests for API actions whose write conflicts with a concurrent write, such as a node's report."""
 
 from __future__ import annotations
 
@@ -14,38 +14,38 @@ from support.local_arbiter import Local
 pytestmark = pytest.mark.long
 
 
-class BusyStore:
-    """The shipped store, whose next writes each come after one of somebody else's."""
+class ConflictingStore:
+    """Wraps the real store and runs a concurrent write before each of the next few writes."""
 
-    def __init__(self, local: Local, cluster: Cluster, rivals: int) -> None:
-        self._store, self._cluster, self.rivals = local.arbiter.store, cluster.id, rivals
-        self.rival: Callable[[], object] = self._report
+    def __init__(self, local: Local, cluster: Cluster, conflicts: int) -> None:
+        self._store, self._cluster, self.conflicts = local.arbiter.store, cluster.id, conflicts
+        self.concurrent_write: Callable[[], object] = self._report
 
     def __getattr__(self, name: str) -> Any:
-        asked = getattr(self._store, name)
+        attribute = getattr(self._store, name)
         if name != "write":
-            return asked
+            return attribute
 
-        def after_another(*arguments: Any, **named: Any) -> Any:
-            if self.rivals:
-                self.rivals -= 1
-                self.rival()
-            return asked(*arguments, **named)
+        def write_after_conflict(*args: Any, **kwargs: Any) -> Any:
+            if self.conflicts:
+                self.conflicts -= 1
+                self.concurrent_write()
+            return attribute(*args, **kwargs)
 
-        return after_another
+        return write_after_conflict
 
     def _report(self) -> None:
-        snapshot = self._store.read(self._cluster)
-        assert snapshot is not None
-        self._store.write(snapshot, snapshot)
+        state = self._store.read(self._cluster)
+        assert state is not None
+        self._store.write(state, state)
 
 
-def asked_while_busy(
-    local: Local, cluster: Cluster, rivals: int, request: dict[str, Any]
+def dispatch_with_conflicts(
+    local: Local, cluster: Cluster, conflicts: int, request: dict[str, Any]
 ) -> dict[str, Any]:
     local.settle_on_n1(cluster)
     local.wait(1)
-    store = BusyStore(local, cluster, rivals)
+    store = ConflictingStore(local, cluster, conflicts)
     arbiter = replace(local.arbiter, store=store)
     return local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
 
@@ -59,24 +59,26 @@ def asked_while_busy(
     ],
     ids=lambda value: value["action"] if isinstance(value, dict) else "",
 )
-def test_a_verb_that_others_came_before_is_carried_out_once(
+def test_action_is_applied_once_despite_write_conflicts(
     cluster: Cluster, local: Local, request_: dict[str, Any], outcome: str
 ) -> None:
-    assert asked_while_busy(local, cluster, 3, request_)["outcome"] == outcome
-    lines = [line["message"]["S"] for line in cluster.history("update")]
-    assert len([line for line in lines if line.startswith(request_["action"])]) == 1
+    assert dispatch_with_conflicts(local, cluster, 3, request_)["outcome"] == outcome
+    messages = [entry["message"]["S"] for entry in cluster.history("update")]
+    assert len([entry for entry in messages if entry.startswith(request_["action"])]) == 1
 
 
-def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, local: Local) -> None:
+def test_resume_ends_the_existing_pause_but_not_a_concurrent_one(
+    cluster: Cluster, local: Local
+) -> None:
     pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
     resume = {"action": "resume"}
-    assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
+    assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
     local.operate(pause)
-    assert asked_while_busy(local, cluster, 3, resume)["outcome"] == "resumed"
+    assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
     assert cluster.snapshot.paused_until_ms == 0
     local.operate(pause)
-    store = BusyStore(local, cluster, rivals=1)
-    store.rival = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
+    store = ConflictingStore(local, cluster, conflicts=1)
+    store.concurrent_write = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
     with pytest.raises(RefusedError, match=r"by bob.*newer than your request"):
         local.dispatch(
             {**resume, "cluster": cluster.id}, "r", arbiter=replace(local.arbiter, store=store)
@@ -84,9 +86,11 @@ def test_resume_ends_the_pause_that_stood_and_no_later_one(cluster: Cluster, loc
     assert cluster.snapshot.paused_until_ms > local.now_ms
 
 
-def test_it_gives_up_where_others_never_cease(cluster: Cluster, local: Local) -> None:
+def test_action_is_refused_when_every_attempt_conflicts(cluster: Cluster, local: Local) -> None:
     with pytest.raises(RefusedError, match="the state changed concurrently and nothing was done"):
-        asked_while_busy(local, cluster, MAX_ATTEMPTS, {"action": "failover", "target": "n2"})
+        dispatch_with_conflicts(
+            local, cluster, MAX_ATTEMPTS, {"action": "failover", "target": "n2"}
+        )
     assert cluster.holder == "n1"
 
 
@@ -94,12 +98,12 @@ def test_tombstone_covers_a_report_that_arrives_while_its_node_is_removed(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    late = cluster.stands_by("n2")
-    store = BusyStore(local, cluster, rivals=1)
-    store.rival = lambda: local.arbiter.store.record_report(late, local.now_ms)
+    late_report = cluster.stands_by("n2")
+    store = ConflictingStore(local, cluster, conflicts=1)
+    store.concurrent_write = lambda: local.arbiter.store.record_report(late_report, local.now_ms)
 
     request = {"action": "remove-node", "node": "n2"}
     arbiter = replace(local.arbiter, store=store)
     local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
 
-    assert cluster.snapshot.tombstones[late.instance_id].seq == late.seq
+    assert cluster.snapshot.tombstones[late_report.instance_id].seq == late_report.seq
