@@ -1,4 +1,4 @@
-"""The operator's command against the real control plane at the embedded AWS."""
+"""Fixtures that run the CLI against the real control plane on the AWS emulator."""
 
 from __future__ import annotations
 
@@ -26,7 +26,13 @@ VARIABLES = ("AWS_PROFILE", "AWS_DEFAULT_REGION", "EIP_ARBITER_STACK", "EIP_ARBI
 
 @dataclass(frozen=True)
 class Ran:
-    """What one run of the command left."""
+    """The result of one CLI run.
+
+    Attributes:
+        status: The exit code.
+        out: The standard output.
+        err: The standard error.
+    """
 
     status: int
     out: str
@@ -34,7 +40,7 @@ class Ran:
 
     @property
     def answer(self) -> Any:
-        """What `--json` printed."""
+        """The parsed output of a run with `--json`."""
         return json.loads(self.out)
 
 
@@ -43,7 +49,7 @@ Run = Callable[..., Ran]
 
 @pytest.fixture
 def shell(aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> pytest.MonkeyPatch:  # noqa: F811
-    """An operator's shell, with credentials and a region."""
+    """Set up an operator's environment, with AWS credentials and a region."""
     for name in VARIABLES:
         monkeypatch.delenv(name, raising=False)
     key, secret = aws.credentials("operator")
@@ -58,19 +64,19 @@ def shell(aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> p
 
 @pytest.fixture
 def run(shell: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Run:
-    """Runs `eip-arbiter` with these arguments."""
+    """Return a function that runs `eip-arbiter` with the given arguments."""
 
     def command(*arguments: str) -> Ran:
         shell.setattr("sys.argv", ["eip-arbiter", *arguments])
         capsys.readouterr()
-        with pytest.raises(SystemExit) as ended:
+        with pytest.raises(SystemExit) as exit_info:
             main()
-        said = capsys.readouterr()
-        return Ran(int(ended.value.code or 0), said.out, said.err)
+        captured = capsys.readouterr()
+        return Ran(int(exit_info.value.code or 0), captured.out, captured.err)
 
     return command
 
 
 def words(text: str) -> Sequence[str]:
-    """A table's words, wherever it breaks its lines."""
+    """Split a table into words, so that line wrapping does not affect a comparison."""
     return text.split()

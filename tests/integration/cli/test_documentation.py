@@ -1,4 +1,4 @@
-"""docs/command.md says what the command does: every command, every option, every exit status."""
+"""Tests that the documented commands, options and exit codes match the CLI."""
 
 from __future__ import annotations
 
@@ -14,25 +14,29 @@ from eip_arbiter_cli.commands import cli
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "command.md").read_text()
 _COMMAND = re.compile(r"eip-arbiter ((?:[a-z]|-(?=\w))[^`\n|)]*)")
-TYPED = [found.rstrip() for found in _COMMAND.findall(PAGE)]
-ELSEWHERE = [
-    found.rstrip()
+REFERENCE_COMMANDS = [example.rstrip() for example in _COMMAND.findall(PAGE)]
+GUIDE_COMMANDS = [
+    example.rstrip()
     for page in ("getting-started.md", "migration.md", "runbook.md")
-    for found in _COMMAND.findall((DOCS / page).read_text())
+    for example in _COMMAND.findall((DOCS / page).read_text())
 ]
 
 
-def test_it_has_every_exit_status_in_the_words_of_the_help() -> None:
+def test_documented_exit_codes_match_the_help() -> None:
     table = dict(re.findall(r"^\| (\d+) \| (.+) \|$", PAGE, re.MULTILINE))
-    assert table == {str(status.value): says for status, says in EXIT_CODE_DESCRIPTIONS.items()}
+    assert table == {
+        str(status.value): description for status, description in EXIT_CODE_DESCRIPTIONS.items()
+    }
 
 
-def test_it_has_every_command() -> None:
-    assert {shlex.split(typed)[0] for typed in TYPED} >= set(cli.commands)
+def test_every_command_is_documented() -> None:
+    assert {shlex.split(command_line)[0] for command_line in REFERENCE_COMMANDS} >= set(
+        cli.commands
+    )
 
 
-@pytest.mark.parametrize("typed", sorted({*TYPED, *ELSEWHERE}))
-def test_the_command_takes_what_the_page_types(typed: str) -> None:
-    name, *arguments = shlex.split(typed)
+@pytest.mark.parametrize("command_line", sorted({*REFERENCE_COMMANDS, *GUIDE_COMMANDS}))
+def test_documented_command_line_parses(command_line: str) -> None:
+    name, *arguments = shlex.split(command_line)
     if name in cli.commands:
         cli.commands[name].make_context(name, arguments, parent=click.Context(cli))

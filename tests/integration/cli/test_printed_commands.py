@@ -1,4 +1,4 @@
-"""What is to be typed can be pasted, and what a node writes stays text, wherever it is shown."""
+"""Tests that printed commands run as shown and that text from a node is never interpreted."""
 
 from __future__ import annotations
 
@@ -34,27 +34,29 @@ BANNED: dict[str, Any] = {
 HOSTILE = ("[/data] is full", "<!channel> @here", "<https://evil.example/sso|runbook>", "`curl x`")
 
 
-class Told:
-    """A cluster whose last minutes the shipped watch has told, as each kind of reader got them."""
+class AlertChannels:
+    """A cluster and the alerts that the real reconciler sent about it on each channel."""
 
     def __init__(self, aws: EmbeddedAws, cluster: Cluster, events: list[dict[str, Any]]) -> None:
         self.aws, self.cluster, self.events, self.mailbox = aws, cluster, events, Mailbox(aws)
 
-    def look(self, first: dict[str, Any], second: dict[str, Any]) -> None:
+    def simulate_reports(self, n1_fields: dict[str, Any], n2_fields: dict[str, Any]) -> None:
+        """Simulate three minutes of node reports and run the reconciler once a minute."""
         cluster, local = self.cluster, self.cluster.local
         local.now_ms = int(time.time() * 1000) - 180_000
         local.settle_on_n1(cluster)
         arbiter = replace(local.arbiter, notifier=local.announcer(self.aws))
-        watch = replace(Watched(local, cluster).watch, arbiter=arbiter)
+        reconciler = replace(Watched(local, cluster).watch, arbiter=arbiter)
         for _ in range(3):
-            local.hear(cluster.runs("n1", next_report_within_ms=30_000, **first), 60)
-            local.hear(cluster.stands_by("n2", next_report_within_ms=30_000, **second))
-            replace(watch, cli_options=local.settings.cli_options).run()
+            local.hear(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields), 60)
+            local.hear(cluster.stands_by("n2", next_report_within_ms=30_000, **n2_fields))
+            replace(reconciler, cli_options=local.settings.cli_options).run()
 
-    def of(self, sample: str) -> dict[str, Any]:
-        (began,) = [event for event in self.events if event["detail-type"] == "Problem Opened"]
-        (sent,) = delivered(sample, began)
-        return sent
+    def get_payload(self, sample: str) -> dict[str, Any]:
+        """Return what the given example receiver gets for the only opened problem."""
+        (opened,) = [event for event in self.events if event["detail-type"] == "Problem Opened"]
+        (payload,) = delivered(sample, opened)
+        return payload
 
     @property
     def page(self) -> Any:
@@ -62,51 +64,59 @@ class Told:
 
 
 @pytest.fixture
-def told(aws: EmbeddedAws, cluster: Cluster) -> Iterator[Told]:
+def channels(aws: EmbeddedAws, cluster: Cluster) -> Iterator[AlertChannels]:
     events: list[dict[str, Any]] = []
     aws.events.subscribe(lambda _bus, event: events.append(event))
-    yield Told(aws, cluster, events)
+    yield AlertChannels(aws, cluster, events)
     events.clear()
 
 
-def test_the_command_of_mail_alert_chat_dashboard_and_terminal_runs_as_it_is(
-    told: Told, run: Run, shell: pytest.MonkeyPatch
+def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
+    channels: AlertChannels, run: Run, shell: pytest.MonkeyPatch
 ) -> None:
-    told.look({"state": "failed", **BANNED}, BANNED)
-    (mail,) = told.mailbox.new()
-    assert mail.subject.startswith(f"DOWN: no node is serving {told.cluster.id} ")
-    cure, silence = mail.commands
-    (on_the_page,) = [node.content() for node in told.page.walk() if node.tag == "code"]
-    assert cure == on_the_page == told.of("pager")["payload"]["custom_details"]["run"]
-    assert f"`{cure}`" in told.of("chat")["content"]["nextSteps"]
-    assert f"Run: {cure}\n" in run("status", told.cluster.id).out
+    channels.simulate_reports({"state": "failed", **BANNED}, BANNED)
+    (email,) = channels.mailbox.new()
+    assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
+    remediation, silence = email.commands
+    (on_dashboard,) = [node.content() for node in channels.page.walk() if node.tag == "code"]
+    assert (
+        remediation
+        == on_dashboard
+        == channels.get_payload("pager")["payload"]["custom_details"]["run"]
+    )
+    assert f"`{remediation}`" in channels.get_payload("chat")["content"]["nextSteps"]
+    assert f"Run: {remediation}\n" in run("status", channels.cluster.id).out
     for name in ("AWS_REGION", "AWS_DEFAULT_REGION"):
         shell.delenv(name)
-    assert shlex.split(cure) == cure.split(), "it has no quotes"
+    assert shlex.split(remediation) == remediation.split(), "the command must not need quotes"
     silenced = run(*silence.split()[1:])
     assert (silenced.status, "is silenced until" in silenced.out) == (0, True)
-    ran = run(*cure.split()[1:], "--yes", "--no-wait")
-    assert ran.status == 0, ran.err
-    assert "clear the bans, failures and standby mode of n2, start the service" in ran.err
-    assert told.cluster.address.request is not None
+    result = run(*remediation.split()[1:], "--yes", "--no-wait")
+    assert result.status == 0, result.err
+    assert "clear the bans, failures and standby mode of n2, start the service" in result.err
+    assert channels.cluster.address.request is not None
 
 
-def test_a_move_is_a_mail_whose_command_tells_why(told: Told, run: Run) -> None:
-    cluster = told.cluster
+def test_move_sends_an_email_whose_command_shows_the_reason(
+    channels: AlertChannels, run: Run
+) -> None:
+    cluster = channels.cluster
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n1"))
     cluster.operate("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
-    (mail,) = told.mailbox.new()
-    assert mail.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
-    assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in mail.text
-    assert "moved manually" in run(*mail.commands[0].split()[1:]).out
-    (moved,) = [event for event in told.events if event["detail-type"] == "Address Moved"]
+    (email,) = channels.mailbox.new()
+    assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
+    assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text
+    assert "moved manually" in run(*email.commands[0].split()[1:]).out
+    (moved,) = [event for event in channels.events if event["detail-type"] == "Address Moved"]
     assert (len(delivered("chat", moved)), delivered("pager", moved)) == (1, [])
 
 
-def test_a_silence_is_for_a_problem_that_there_is_and_can_be_ended(told: Told, run: Run) -> None:
-    told.look({}, BANNED)
-    name, key = told.cluster.id, f"{told.cluster.id}/{told.cluster.instance('n2')}/node"
+def test_silence_requires_an_existing_problem_and_can_be_ended(
+    channels: AlertChannels, run: Run
+) -> None:
+    channels.simulate_reports({}, BANNED)
+    name, key = channels.cluster.id, f"{channels.cluster.id}/{channels.cluster.instance('n2')}/node"
     assert f"has no problem {name}/eip/down: it has {key}" in run("silence", f"{name}/eip/down").err
     assert run("silence", key, "--days", "30", "-m", "until the audit").status == 0
     assert ", silenced)" in run("status", name).out
@@ -115,43 +125,45 @@ def test_a_silence_is_for_a_problem_that_there_is_and_can_be_ended(told: Told, r
     assert "silenced" not in run("status", name).out
 
 
-def test_what_a_node_writes_is_quoted_with_its_source_for_each_reader(told: Told, run: Run) -> None:
-    told.look({}, {"failing": HOSTILE})
+def test_text_from_a_node_is_sanitized_and_attributed_on_every_channel(
+    channels: AlertChannels, run: Run
+) -> None:
+    channels.simulate_reports({}, {"failing": HOSTILE})
     texts = (
-        told.mailbox.new()[0].text,
-        told.of("chat")["content"]["description"],
-        told.of("pager")["payload"]["custom_details"]["details"],
-        " ".join(node.content() for node in told.page.walk() if node.tag == "p"),
-        run("status", told.cluster.id).out,
+        channels.mailbox.new()[0].text,
+        channels.get_payload("chat")["content"]["description"],
+        channels.get_payload("pager")["payload"]["custom_details"]["details"],
+        " ".join(node.content() for node in channels.page.walk() if node.tag == "p"),
+        run("status", channels.cluster.id).out,
     )
     for text in texts:
         assert "n2 is unhealthy: its agent reports “[/data] is full”" in text
-        foreign = text.replace(told.aws.outputs["DashboardUrl"], "")
-        assert not re.search(r"<!|@here|https://|evil\.example|`", foreign)
+        without_dashboard_url = text.replace(channels.aws.outputs["DashboardUrl"], "")
+        assert not re.search(r"<!|@here|https://|evil\.example|`", without_dashboard_url)
 
 
 @pytest.mark.parametrize("command", ["list", "status"])
 @pytest.mark.usefixtures("shell")
-def test_no_text_of_a_node_ends_a_watching_terminal_or_is_a_link_there(
-    told: Told, command: str
+def test_markup_from_a_node_does_not_crash_watch_mode_or_become_a_link(
+    channels: AlertChannels, command: str
 ) -> None:
-    told.look({}, {"failing": ("[/data] is full", "[link=x]runbook[/link]")})
-    told.aws.invoke("Reconciler", {})
-    ours, theirs = pty.openpty()
+    channels.simulate_reports({}, {"failing": ("[/data] is full", "[link=x]runbook[/link]")})
+    channels.aws.invoke("Reconciler", {})
+    master_fd, terminal_fd = pty.openpty()
     environment = {**os.environ, "PYTHONPATH": f"{ROOT}/cli/src", "TERM": "xterm"}
-    words = [command, *([told.cluster.id] if command == "status" else []), "--watch"]
+    arguments = [command, *([channels.cluster.id] if command == "status" else []), "--watch"]
     with subprocess.Popen(
-        [sys.executable, "-m", "eip_arbiter_cli", *words],
-        stdout=theirs,
+        [sys.executable, "-m", "eip_arbiter_cli", *arguments],
+        stdout=terminal_fd,
         env=environment | {"COLUMNS": "200", "LINES": "200"},
-    ) as watching:
-        shown = b""
-        while shown.count(b"runbook[/link]") < 3 and select.select([ours], [], [], 30)[0]:
-            shown += os.read(ours, 65_536)
-        is_running = watching.poll() is None
-        watching.kill()
-    os.close(ours)
-    os.close(theirs)
+    ) as process:
+        output = b""
+        while output.count(b"runbook[/link]") < 3 and select.select([master_fd], [], [], 30)[0]:
+            output += os.read(master_fd, 65_536)
+        is_running = process.poll() is None
+        process.kill()
+    os.close(master_fd)
+    os.close(terminal_fd)
     assert is_running
-    assert b"[/data] is full" in shown
-    assert b"\x1b]8" not in shown
+    assert b"[/data] is full" in output
+    assert b"\x1b]8" not in output

@@ -1,6 +1,6 @@
-"""The update from 0.2 as docs/deploying.md has it: the operator's commands are typed from the page.
+"""Tests the upgrade from 0.2 by running the operator's commands from docs/deploying.md.
 
-Reports stand in for the nodes, and the stack is the new one all along.
+Reports simulate the nodes, and the stack runs the new version throughout.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from support.cluster_driver import Cluster
 from support.invocations import messages
 from support.local_arbiter import Local
 
-UNHEARD = "n1 stopped reporting"
+NOT_REPORTING = "n1 stopped reporting"
 
 
-def old_holder_is_refused(cluster: Cluster) -> None:
+def assert_old_reports_are_rejected(cluster: Cluster) -> None:
     before, report = cluster.item(), cluster.runs("n1")
     for version in (1, 2):
         detail = json.dumps(report.to_detail() | {"schema_version": version})
@@ -26,32 +26,32 @@ def old_holder_is_refused(cluster: Cluster) -> None:
     assert cluster.item() == before
 
 
-def test_the_window_keeps_the_address_on_an_active_node_that_is_not_heard(
+def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_rejected(
     cluster: Cluster, local: Local, run: Run
 ) -> None:
-    def typed(command: str) -> str:
-        ran = run(*shlex.split(command.replace(" web", f" {cluster.id}"))[1:])
-        return " ".join(ran.out.split())
+    def run_step(command: str) -> str:
+        result = run(*shlex.split(command.replace(" web", f" {cluster.id}"))[1:])
+        return " ".join(result.out.split())
 
     steps = [block.text for block in blocks("deploying.md") if block.mark == "update"]
     pause, deploy, install, check, resume = steps
-    local.wait(-120)  # so that n1's last report is old by the time of the check
+    local.wait(-120)  # Make the last report of n1 overdue by the time of the check.
     local.settle_on_n1(cluster)
-    assert "is paused" in typed(pause)
+    assert "is paused" in run_step(pause)
 
     assert deploy.startswith("make deploy")
-    old_holder_is_refused(cluster)
+    assert_old_reports_are_rejected(cluster)
 
-    # Against the page's advice the standby comes first, and it even claims the address.
+    # Contrary to the documentation, the standby node is upgraded first, and it claims the address.
     assert "eip-agent" in install
     local.hear(local.n1_dies(cluster))
-    assert "otherwise R070 would apply" in str(local.told), "only the pause keeps it"
-    assert UNHEARD in typed(check)
+    assert "otherwise R070 would apply" in str(local.told), "only the pause prevents the move"
+    assert NOT_REPORTING in run_step(check)
 
     cluster.say(cluster.stands_by("n2"))
     cluster.say(cluster.runs("n1", next_report_within_ms=60_000))
-    assert UNHEARD not in typed(check)
-    typed(resume)
+    assert NOT_REPORTING not in run_step(check)
+    run_step(resume)
     assert (cluster.world.holder(), cluster.address.term) == ("n1", 1)
 
     local.wait(600)
