@@ -1,6 +1,7 @@
-"""Forty clusters on the deployed template, in minutes that nobody waits for. `MINUTES=120`.
+"""Tests for alert delivery, including a run of 40 clusters on a simulated clock.
 
-The shipped arbiter, watch and announcer run in this process, on the stack's table, bus and topic.
+The shipped arbiter, reconciler and notifier run in this process, and use the table, the bus and
+the topic of the deployed template. Set `MINUTES=120` for a longer run.
 """
 
 from __future__ import annotations
@@ -27,21 +28,24 @@ from lab.mailbox import Mailbox
 pytestmark = pytest.mark.timeout(1_800)
 
 
-def say(cluster: Cluster, trouble: Trouble | None, minute: int) -> None:
-    """What its operator does and its nodes report in a minute."""
-    if trouble and (trouble.kind, trouble.begins) == (IN_A_PAUSE, minute):
-        minutes = trouble.ends - trouble.begins
+def simulate_minute(cluster: Cluster, problem: Trouble | None, minute: int) -> None:
+    """Apply the operator's action and send the nodes' reports for one minute."""
+    if problem and (problem.kind, problem.begins) == (IN_A_PAUSE, minute):
+        minutes = problem.ends - problem.begins
         cluster.local.operate({"action": "pause", "cluster": cluster.id, "minutes": minutes})
-    first, second = KINDS[trouble.kind][1:] if trouble else ({}, {})
-    for make, name, said in ((cluster.runs, "n1", first), (cluster.stands_by, "n2", second)):
-        if said is not None:
-            changes = dict(said)
+    n1_changes, n2_changes = KINDS[problem.kind][1:] if problem else ({}, {})
+    for build_report, name, node_changes in (
+        (cluster.runs, "n1", n1_changes),
+        (cluster.stands_by, "n2", n2_changes),
+    ):
+        if node_changes is not None:
+            changes = dict(node_changes)
             state = changes.pop("pacemaker_state", "online")
-            report = make(name, **changes)
+            report = build_report(name, **changes)
             cluster.local.hear(replace(report, pacemaker=replace(report.pacemaker, state=state)), 0)
 
 
-def test_each_trouble_is_one_alert_on_the_pager_and_one_mail_at_each_end(
+def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     aws: EmbeddedAws, local: Local, new_cluster: Callable[..., Cluster]
 ) -> None:
     minutes, clusters = int(os.environ.get("MINUTES", "16")), [new_cluster() for _ in range(40)]
@@ -50,37 +54,47 @@ def test_each_trouble_is_one_alert_on_the_pager_and_one_mail_at_each_end(
     events, mailbox = list[dict[str, Any]](), Mailbox(aws)
     aws.events.subscribe(lambda _bus, event: events.append(event))
     arbiter = replace(local.arbiter, notifier=local.announcer(aws))
-    memory = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
-    watch = Reconciler(arbiter, Ec2(local.ec2), memory, lambda _: None, local.settings.cli_options)
-    troubles = drawn([c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6))
-    at, began_ms, paged, beats = by_minute(troubles), local.now_ms, [], 0
+    fleet_store = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
+    reconciler = Reconciler(
+        arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.settings.cli_options
+    )
+    problems = drawn([c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6))
+    problems_by_minute, start_ms, pager_events, heartbeats = (
+        by_minute(problems),
+        local.now_ms,
+        [],
+        0,
+    )
     names = {n.instance_id: name for c in clusters for name, n in c.world.nodes.items()}
     for minute in range(1, minutes):
-        local.now_ms = began_ms + 60_000 * minute
+        local.now_ms = start_ms + 60_000 * minute
         for cluster in clusters:
-            say(cluster, at.get((cluster.id, minute)), minute)
-        watch.run()
+            simulate_minute(cluster, problems_by_minute.get((cluster.id, minute)), minute)
+        reconciler.run()
         for sent in (sent for event in events for sent in delivered("pager", event)):
             key = "/".join(names.get(p, p) for p in sent.get("dedup_key", "").split("/")[2:])
-            paged += [(minute, sent["event_action"], key)] if sent else []
-            beats += not sent
+            pager_events += [(minute, sent["event_action"], key)] if sent else []
+            heartbeats += not sent
         events.clear()
-    print(f"{len(troubles)} troubles, {len(paged) // 2} alerts")  # noqa: T201 - for `-rP`
-    assert len(paged) > 40
-    assert wrong(troubles, paged) == []
-    assert beats == minutes - 1
-    assert len(mailbox.new()) == len(paged)
+    print(f"{len(problems)} problems, {len(pager_events) // 2} alerts")  # noqa: T201 - for `-rP`
+    assert len(pager_events) > 40
+    assert wrong(problems, pager_events) == []
+    assert heartbeats == minutes - 1
+    assert len(mailbox.new()) == len(pager_events)
 
 
 @pytest.mark.parametrize("service", ["sns", "events"])
-def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
+def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
     aws: EmbeddedAws, local: Local, cluster: Cluster, service: str
 ) -> None:
     local.settle_on_n1(cluster)
     events = list[dict[str, Any]]()
     aws.events.subscribe(lambda _bus, event: events.append(event))
     arbiter = replace(local.arbiter, notifier=local.announcer(aws))
-    watch, key = replace(Watched(local, cluster).watch, arbiter=arbiter), f"{cluster.id}/eip/down"
+    reconciler, key = (
+        replace(Watched(local, cluster).watch, arbiter=arbiter),
+        f"{cluster.id}/eip/down",
+    )
     for minute in range(9):
         if minute in (0, 5):
             aws.faults.set("error", service=service, code="AccessDenied", status=403)
@@ -88,21 +102,21 @@ def test_the_pager_gets_each_end_once_whichever_service_fails_meanwhile(
             aws.faults.clear()
         local.hear(cluster.runs("n1", state="stopped" if minute < 5 else "started"), 60)
         local.hear(cluster.stands_by("n2"))
-        watch.run()
-    told = [e["detail-type"] for e in events if e["detail"].get("key") == key]
-    assert told == ["Problem Opened", "Problem Resolved"]
-    watch.fleet_store.save_silences(cluster.id, {key: 2**42})
+        reconciler.run()
+    detail_types = [e["detail-type"] for e in events if e["detail"].get("key") == key]
+    assert detail_types == ["Problem Opened", "Problem Resolved"]
+    reconciler.fleet_store.save_silences(cluster.id, {key: 2**42})
     local.hear(cluster.runs("n1"), 3_600)
-    watch.run()
-    assert not watch.fleet_store.read_last_check(cluster.id).silences.get(key), (
-        "the next outage is another one"
+    reconciler.run()
+    assert not reconciler.fleet_store.read_last_check(cluster.id).silences.get(key), (
+        "a silence must not apply to the next outage"
     )
 
 
-def test_a_nodes_name_is_no_link_in_a_mail(aws: EmbeddedAws, local: Local) -> None:
-    mailbox, announcer = Mailbox(aws), local.announcer(aws)
-    said = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
-    announcer.enqueue(Notification(ADDRESS_MOVED, {**said, "cluster_id": "web", "runbook": "x"}))
-    assert announcer.flush()
-    (mail,) = mailbox.new()
-    assert mail.subject == "www[.]evil[.]example cannot take over."
+def test_node_name_in_email_is_not_a_link(aws: EmbeddedAws, local: Local) -> None:
+    mailbox, notifier = Mailbox(aws), local.announcer(aws)
+    detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
+    notifier.enqueue(Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x"}))
+    assert notifier.flush()
+    (email,) = mailbox.new()
+    assert email.subject == "www[.]evil[.]example cannot take over."

@@ -1,4 +1,4 @@
-"""Every link in a mail, an alarm, a page or a chat message leads somewhere."""
+"""Tests that the links in emails, alarms, pager events and chat messages are valid."""
 
 from __future__ import annotations
 
@@ -18,31 +18,33 @@ from lab.embedded.intrinsics import TemplateError
 from lab.embedded.translate import parameter_values, translate
 
 TEMPLATE = ROOT / "template.yaml"
-DECLARED = translate(TEMPLATE).template["Parameters"]["RunbookUrl"]
-LONGEST_URL = "https://wiki.example/".ljust(DECLARED["MaxLength"], "x")
-NAME = "eip-arbiter"
+RUNBOOK_URL_PARAMETER = translate(TEMPLATE).template["Parameters"]["RunbookUrl"]
+LONGEST_URL = "https://wiki.example/".ljust(RUNBOOK_URL_PARAMETER["MaxLength"], "x")
+STACK_NAME = "eip-arbiter"
 
 
-def at_its_longest(text: str) -> str:
-    """With a stack's name of 64 letters, in a region with a long name."""
-    named = re.sub(f"{NAME}(?! list)", "x" * 64, text)
-    return named.replace("eu-central-1", "ap-southeast-7")
+def with_longest_names(text: str) -> str:
+    """Substitute a 64-character stack name and a long region name into the text."""
+    expanded = re.sub(f"{STACK_NAME}(?! list)", "x" * 64, text)
+    return expanded.replace("eu-central-1", "ap-southeast-7")
 
 
 @pytest.mark.parametrize("url", ["", LONGEST_URL], ids=["defaults", "with-url"])
-def test_each_text_leads_to_the_dashboard_and_to_a_section_and_nowhere_else(
+def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     tmp_path: Path, url: str
 ) -> None:
-    given = {"RunbookUrl": url} if url else {}
-    with EmbeddedAws(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=given) as aws:
-        made, outputs = aws.stack.resources, aws.outputs
-    alarms = [r.properties["AlarmDescription"] for r in made.values() if r.type.endswith("::Alarm")]
+    parameters = {"RunbookUrl": url} if url else {}
+    with EmbeddedAws(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=parameters) as aws:
+        resources, outputs = aws.stack.resources, aws.outputs
+    alarms = [
+        r.properties["AlarmDescription"] for r in resources.values() if r.type.endswith("::Alarm")
+    ]
     assert alarms
     for text in alarms:
-        assert len(at_its_longest(text)) <= 1024, "CloudWatch's limit"
-    variables = made["Reconciler"].properties["Environment"]["Variables"]
+        assert len(with_longest_names(text)) <= 1024, "the description exceeds CloudWatch's limit"
+    variables = resources["Reconciler"].properties["Environment"]["Variables"]
     settings = read_settings({name: str(value) for name, value in variables.items()})
-    # The queue's URL is an argument of a command.
+    # The queue URL is a command argument, not a link.
     texts = [re.sub(r"--queue-url \S+", "", text) for text in alarms]
     for path in (EVENTS / "notifications").glob("[ap]*.json"):
         event = json.loads(path.read_text())
@@ -51,18 +53,21 @@ def test_each_text_leads_to_the_dashboard_and_to_a_section_and_nowhere_else(
             event["detail"]["runbook"] = section
             texts.append(format_email(event["detail-type"], event["detail"], settings))
             for sample in SAMPLES:
-                sent = delivered(sample, event, BusName=outputs["BusName"], **given)
+                sent = delivered(sample, event, BusName=outputs["BusName"], **parameters)
                 texts += [json.dumps(s) for s in sent if s.get("event_action") != "resolve"]
-    lead = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
+    prefix = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
     for text in texts:
-        (section,) = re.findall(rf"{re.escape(lead)}([\w-]+)", text)
+        (section,) = re.findall(rf"{re.escape(prefix)}([\w-]+)", text)
         assert section in SECTIONS
         links = set(re.findall(r"[^\s\"]*(?:://|\.md#)[^\s\"]*", text))
-        assert links == {outputs["DashboardUrl"], *([lead + section] if url else [])}
+        assert links == {outputs["DashboardUrl"], *([prefix + section] if url else [])}
 
 
 @pytest.mark.parametrize("url", ["docs/runbook.md", "https://wiki.example/page#top"])
-def test_what_would_be_a_dead_link_is_refused(url: str) -> None:
-    for declared in (DECLARED, *(each["Parameters"]["RunbookUrl"] for each in SAMPLES.values())):
+def test_runbook_url_that_would_give_broken_links_is_rejected(url: str) -> None:
+    for declaration in (
+        RUNBOOK_URL_PARAMETER,
+        *(template["Parameters"]["RunbookUrl"] for template in SAMPLES.values()),
+    ):
         with pytest.raises(TemplateError, match="does not match"):
-            parameter_values({"RunbookUrl": declared}, {"RunbookUrl": url})
+            parameter_values({"RunbookUrl": declaration}, {"RunbookUrl": url})

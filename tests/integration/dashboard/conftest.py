@@ -1,4 +1,4 @@
-"""The browser of the tests that need one."""
+"""The browser fixture for the dashboard tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from support.chromium import chromium
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """A browser that is missing skips a test by name; in CI it fails."""
+    """Skip a browser test if a required program is missing, or fail the test in CI."""
     if item.get_closest_marker("browser") is None:
         return
     for name in ("chromium", "chromedriver"):

@@ -1,6 +1,6 @@
-"""The dashboard in a real browser: buttons are pressed, and the address moves.
+"""Tests for the dashboard in a real browser, including buttons that move the floating IP.
 
-`make screenshots` keeps pictures of it.
+`make screenshots` saves screenshots of the dashboard.
 """
 
 from __future__ import annotations
@@ -33,56 +33,60 @@ from lab.embedded.world import World
 from lab.serve import WidgetServer
 
 ROOT = Path(__file__).parents[3]
-PHONE, DESK = (390, 844), (1400, 900)
-HOSTILE = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
+PHONE, DESKTOP = (390, 844), (1400, 900)
+XSS_PAYLOAD = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
 pytestmark = [pytest.mark.long, pytest.mark.browser, pytest.mark.timeout(180)]
 
 
-def eventually(look: Callable[[], Any], seconds: float = 40) -> Any:
-    """The first true thing; the page renews its parts, so one may be gone when it is used."""
+def eventually(condition: Callable[[], Any], seconds: float = 40) -> Any:
+    """Poll until the condition returns a truthy value, and return that value.
+
+    The page refreshes its elements, so an element may be gone by the time it is used.
+    """
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with contextlib.suppress(StaleElementReferenceException, NoSuchElementException):
-            if found := look():
-                return found
+            if result := condition():
+                return result
         time.sleep(0.1)
     raise AssertionError(f"not within {seconds} s")
 
 
 def text(browser: Chrome) -> str:
-    """What is on the page; between two pages there is none."""
+    """Return the text of the page, and wait if the browser is between two pages."""
     return str(eventually(lambda: browser.find_element(By.TAG_NAME, "body").text))
 
 
-def awaits(browser: Chrome, *parts: str, seconds: float = 40) -> None:
-    """Waits until all of this can be read at once."""
+def wait_for_text(browser: Chrome, *parts: str, seconds: float = 40) -> None:
+    """Wait until the page shows all of the given strings."""
     eventually(lambda: all(part in text(browser) for part in parts), seconds)
 
 
 def press(browser: Chrome, label: str) -> None:
-    """Presses the button with this label; one that was just replaced is looked for again."""
+    """Click the button with this label, and retry if a refresh has just replaced the button."""
 
-    def pressed() -> bool:
+    def try_click() -> bool:
         for button in browser.find_elements(By.TAG_NAME, "button"):
             if button.text == label:
                 button.click()
                 return True
         return False
 
-    eventually(pressed)
+    eventually(try_click)
 
 
-def fits(browser: Chrome) -> bool:
-    """Whether nothing has to be scrolled sideways."""
+def fits_window(browser: Chrome) -> bool:
+    """Return True if the page needs no horizontal scrolling."""
     script = "return document.documentElement.scrollWidth <= document.documentElement.clientWidth"
     return bool(browser.execute_script(script))
 
 
 @pytest.fixture
 def demo() -> Iterator[str]:
-    """`make demo ARGS=--serve`, as a person starts it; gives the page's URL."""
-    # The agents' sockets lie below: pytest's own folder is too long a path for one.
+    """Start the demo as `make demo ARGS=--serve` does, and yield the URL of its page."""
+    # The demo does not use pytest's temporary directory, whose path is too long for the agents'
+    # sockets.
     process = subprocess.Popen(
         [sys.executable, "-m", "lab", "demo", "--serve"],
         cwd=ROOT,
@@ -92,109 +96,111 @@ def demo() -> Iterator[str]:
     )
     try:
         assert process.stdout is not None
-        told = next(line for line in process.stdout if "the dashboard's widget: " in line)
-        yield told.partition("widget: ")[2].split(" ")[0]
+        url_line = next(line for line in process.stdout if "the dashboard's widget: " in line)
+        yield url_line.partition("widget: ")[2].split(" ")[0]
     finally:
         process.terminate()
         assert process.wait(30) in (0, 128 + 15)
 
 
 def active_node(browser: Chrome) -> tuple[str, str]:
-    """The node that has the address, and the other one."""
-    found = eventually(lambda: re.search(r"203\.0\.113\.1 is on (n[12])", text(browser)))
-    return found[1], {"n1": "n2", "n2": "n1"}[found[1]]
+    """Return the names of the active node and the standby node."""
+    match = eventually(lambda: re.search(r"203\.0\.113\.1 is on (n[12])", text(browser)))
+    return match[1], {"n1": "n2", "n2": "n1"}[match[1]]
 
 
-def test_a_visitor_switches_over_and_breaks_a_node(demo: str, browser: Chrome) -> None:
-    browser.set_window_size(*DESK)
+def test_buttons_switch_over_and_power_off_a_node(demo: str, browser: Chrome) -> None:
+    browser.set_window_size(*DESKTOP)
     browser.get(demo)
-    awaits(browser, "Failover: would work")
-    active, other = active_node(browser)
+    wait_for_text(browser, "Failover: would work")
+    active, standby = active_node(browser)
 
-    press(browser, f"Switch over to {other}")
-    awaits(browser, f"Switch over to {other}?", f"is running on {active}")
+    press(browser, f"Switch over to {standby}")
+    wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
     press(browser, "No")
-    awaits(browser, f"203.0.113.1 is on {active}")
-    press(browser, f"Switch over to {other}")
+    wait_for_text(browser, f"203.0.113.1 is on {active}")
+    press(browser, f"Switch over to {standby}")
     press(browser, "Yes")
-    awaits(browser, '"outcome": "accepted"')
+    wait_for_text(browser, '"outcome": "accepted"')
     press(browser, "Back")
-    # Pacemaker follows, the order ends, and the way back is open.
-    awaits(browser, f"203.0.113.1 is on {other}", "Failover: would work", "switchover requested")
+    # Pacemaker moves the service, the failover request ends, and a failback becomes possible.
+    wait_for_text(
+        browser, f"203.0.113.1 is on {standby}", "Failover: would work", "switchover requested"
+    )
 
-    press(browser, f"Power off {other}")
-    awaits(browser, f"203.0.113.1 is on {active}", f"Power on {other}", "R070")
-    press(browser, f"Power on {other}")
-    awaits(browser, "Failover: would work", f"Power off {other}")
+    press(browser, f"Power off {standby}")
+    wait_for_text(browser, f"203.0.113.1 is on {active}", f"Power on {standby}", "R070")
+    press(browser, f"Power on {standby}")
+    wait_for_text(browser, "Failover: would work", f"Power off {standby}")
 
 
-def test_the_keyboard_is_enough_and_keeps_its_place_when_the_page_is_renewed(
+def test_switchover_button_works_by_keyboard_and_keeps_focus_after_refresh(
     demo: str, browser: Chrome
 ) -> None:
     browser.get(demo)
-    active, other = active_node(browser)
-    awaits(browser, f"Switch over to {other}")
-    focused = "return document.activeElement.textContent"
+    active, standby = active_node(browser)
+    wait_for_text(browser, f"Switch over to {standby}")
+    focused_text_script = "return document.activeElement.textContent"
 
-    def tabbed() -> bool:
+    def tab_reaches_button() -> bool:
         ActionChains(browser).send_keys(Keys.TAB).perform()
-        return bool(browser.execute_script(focused) == f"Switch over to {other}")
+        return bool(browser.execute_script(focused_text_script) == f"Switch over to {standby}")
 
-    eventually(tabbed)
+    eventually(tab_reaches_button)
     before = browser.find_element(By.CSS_SELECTOR, ".eip")
     eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
-    assert browser.execute_script(focused) == f"Switch over to {other}"
+    assert browser.execute_script(focused_text_script) == f"Switch over to {standby}"
     ActionChains(browser).send_keys(Keys.ENTER).perform()
-    awaits(browser, f"Switch over to {other}?", f"is running on {active}")
+    wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
 
 
-SHADE = "return getComputedStyle(document.body).backgroundColor"
+BACKGROUND_COLOR_SCRIPT = "return getComputedStyle(document.body).backgroundColor"
 
 
-def test_the_question_stays_dark_and_can_be_answered_with_a_thumb(
+def test_confirmation_keeps_dark_theme_and_has_touch_sized_buttons(
     demo: str, browser: Chrome
 ) -> None:
     browser.set_window_size(*PHONE)
     browser.get(f"{demo}?theme=dark")
-    _, other = active_node(browser)
-    press(browser, f"Switch over to {other}")
-    awaits(browser, "connections will drop")
-    assert browser.execute_script(SHADE) == "rgb(15, 27, 42)"
+    _, standby = active_node(browser)
+    press(browser, f"Switch over to {standby}")
+    wait_for_text(browser, "connections will drop")
+    assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
     no, yes = browser.find_elements(By.TAG_NAME, "button")
     assert (no.text, yes.text) == ("No", "Yes")
     assert no.size == yes.size
     assert no.size["height"] >= 44
-    assert fits(browser)
+    assert fits_window(browser)
 
 
-@pytest.mark.parametrize("size", [PHONE, DESK], ids=["phone", "desk"])
+@pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])
 @pytest.mark.parametrize("theme", ["light", "dark"])
-def test_every_page_fits_and_the_ill_are_seen_without_scrolling(
+def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
     browser: Chrome, tmp_path: Path, size: tuple[int, int], theme: str
 ) -> None:
-    names = ("", *(read.cluster_id for read in ill()))
+    names = ("", *(record.cluster_id for record in ill()))
     for name in names:
         show(browser, fleet(*ill(), *well(295)), tmp_path, size=size, theme=theme, cluster=name)
-        assert fits(browser), name
+        assert fits_window(browser), name
         if name == "":
             last = browser.find_elements(By.CSS_SELECTOR, ".warn.state, .bad.state")[-1]
             assert last.text == "at risk"
             assert last.rect["y"] < size[1]
-            fold = browser.find_element(By.TAG_NAME, "summary")
-            assert fold.rect["y"] < size[1]
+            summary = browser.find_element(By.TAG_NAME, "summary")
+            assert summary.rect["y"] < size[1]
             assert not browser.find_element(By.CSS_SELECTOR, "details table").is_displayed()
-            fold.click()
+            summary.click()
             assert browser.find_element(By.CSS_SELECTOR, "details table").is_displayed()
 
 
-def test_hostile_text_of_a_node_is_text_in_the_browser(browser: Chrome, tmp_path: Path) -> None:
+def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path: Path) -> None:
     with EmbeddedAws(ROOT / "template.yaml", work_dir=tmp_path / "aws", minute_seconds=0) as aws:
         world = World(aws, tmp_path / "metadata", cluster_id="web", node_names=("n1",))
         node = world.nodes["n1"]
-        detail = node_report(1, failing=(HOSTILE[:48], HOSTILE[48:])).to_detail()
+        detail = node_report(1, failing=(XSS_PAYLOAD[:48], XSS_PAYLOAD[48:])).to_detail()
         detail["instance_id"] = node.instance_id
-        arrived: list[Any] = []
-        aws.subscribe_to_invocations(arrived.append)
+        invocations: list[Any] = []
+        aws.subscribe_to_invocations(invocations.append)
         aws.client("events", "n1").put_events(
             Entries=[
                 {
@@ -207,10 +213,10 @@ def test_hostile_text_of_a_node_is_text_in_the_browser(browser: Chrome, tmp_path
                 }
             ]
         )
-        eventually(lambda: arrived)
-        assert arrived[0].error is None
+        eventually(lambda: invocations)
+        assert invocations[0].error is None
         with WidgetServer(aws) as server:
             browser.get(server.url)
-            awaits(browser, "is unhealthy: its agent reports “(img src=x")
+            wait_for_text(browser, "is unhealthy: its agent reports “(img src=x")
             assert browser.title == "EIP Arbiter, on this machine"
             assert browser.find_elements(By.CSS_SELECTOR, ".eip img, .eip script") == []

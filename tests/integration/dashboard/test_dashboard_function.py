@@ -1,4 +1,4 @@
-"""The widget at the real function: what it reads, what that costs, and that its buttons work."""
+"""Tests for the deployed dashboard function: its content, its AWS calls and its buttons."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from lab.widget_page import ACTION, cleaned
 
 pytestmark = pytest.mark.long
 
-HOSTILE = "<img src=x onerror=alert(1)>&amp;\"'"
+XSS_PAYLOAD = "<img src=x onerror=alert(1)>&amp;\"'"
 
 
-def widget(cluster: Cluster, /, **event: Any) -> str:
+def invoke_widget(cluster: Cluster, /, **event: Any) -> str:
     invocation = cluster.aws.invoke("Dashboard", {"cluster": cluster.id, **event})
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, str)
@@ -31,123 +31,135 @@ def widget(cluster: Cluster, /, **event: Any) -> str:
 
 
 @pytest.fixture
-def calm(cluster: Cluster) -> Cluster:
+def steady_cluster(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))
     return cluster
 
 
-def shown(board: Dashboard, cluster: Cluster) -> str:
+def render_page(board: Dashboard, cluster: Cluster) -> str:
     return board.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
-def test_a_clusters_page_is_four_calls_and_changes_nothing(aws: EmbeddedAws, calm: Cluster) -> None:
-    widget(calm)
-    before, since = calm.table(), aws.journal.now()
-    page = widget(calm)
-    made = [call.operation for call in calm.calls(since, "Dashboard")]
-    assert made == ["BatchGetItem", "Query", "GetItem"], "it has asked EC2 for the zones before"
-    assert calm.table() == before
-    assert f"{calm.public_ip} is on n1" in page
+def test_cluster_page_makes_three_calls_and_writes_nothing(
+    aws: EmbeddedAws, steady_cluster: Cluster
+) -> None:
+    invoke_widget(steady_cluster)
+    before, since = steady_cluster.table(), aws.journal.now()
+    page = invoke_widget(steady_cluster)
+    operations = [call.operation for call in steady_cluster.calls(since, "Dashboard")]
+    assert operations == ["BatchGetItem", "Query", "GetItem"], "the zones must come from the cache"
+    assert steady_cluster.table() == before
+    assert f"{steady_cluster.public_ip} is on n1" in page
     assert "Failover: would work" in page
-    assert f"n1 gets {calm.public_ip} (eip) under term 1: it had no active node" in page
-    zones = {node.availability_zone for node in calm.world.nodes.values()}
+    assert f"n1 gets {steady_cluster.public_ip} (eip) under term 1: it had no active node" in page
+    zones = {node.availability_zone for node in steady_cluster.world.nodes.values()}
     assert all(zone in page for zone in zones)
 
 
-def test_the_page_of_300_clusters_is_seven_calls(
-    calm: Cluster, local: Local, board: Dashboard
+def test_overview_of_300_clusters_makes_seven_calls(
+    steady_cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
-    with fleet(calm, [f"c{number:03d}" for number in range(300)]):
-        # A busy machine may have the client repeat a call, which is counted once here.
+    with fleet(steady_cluster, [f"c{number:03d}" for number in range(300)]):
+        # On a busy machine the client may retry a call. Such a call is counted only once here.
         local.calls.made.clear()
         page = board.render({}, "arn:of:the:widget")
     assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert "300 clusters" in page
 
 
-def test_where_ec2_does_not_answer_only_the_zones_are_missing(
-    aws: EmbeddedAws, calm: Cluster, local: Local, board: Dashboard
+def test_page_shows_unknown_zones_while_ec2_fails(
+    aws: EmbeddedAws, steady_cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
-    local.hear(calm.runs("n1"))
+    local.hear(steady_cluster.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
-    assert "zone unknown" in shown(board, calm)
+    assert "zone unknown" in render_page(board, steady_cluster)
     fault.clear()
-    assert "zone unknown" not in shown(board, calm)
+    assert "zone unknown" not in render_page(board, steady_cluster)
 
 
 @pytest.mark.parametrize("operation", ["GetItem", "Query"])
-def test_a_table_that_does_not_answer_is_said_on_the_page(
-    aws: EmbeddedAws, calm: Cluster, operation: str
+def test_page_shows_error_when_dynamodb_fails(
+    aws: EmbeddedAws, steady_cluster: Cluster, operation: str
 ) -> None:
     aws.faults.set("error", service="dynamodb", operation=operation)
-    assert "The state of the clusters cannot be read" in widget(calm)
+    assert "The state of the clusters cannot be read" in invoke_widget(steady_cluster)
 
 
-def test_what_its_buttons_ask_for_is_what_the_operate_function_takes(
-    aws: EmbeddedAws, calm: Cluster
+def test_api_function_accepts_requests_of_buttons(
+    aws: EmbeddedAws, steady_cluster: Cluster
 ) -> None:
-    operate, own = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
-    answers = {}
-    for node in cleaned(widget(calm)).root.walk():
+    api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
+    outcomes = {}
+    for node in cleaned(invoke_widget(steady_cluster)).root.walk():
         if node.tag != ACTION:
             continue
         request = json.loads(node.content())
         if "action" not in request:
-            assert node.attributes["endpoint"] == own
+            assert node.attributes["endpoint"] == dashboard_arn
             continue
-        assert node.attributes["endpoint"] == operate
-        # As CloudWatch does.
+        assert node.attributes["endpoint"] == api_arn
+        # CloudWatch adds the widget context to each request.
         payload = json.dumps({**request, "widgetContext": {"theme": "light"}})
-        answers[request["action"]] = aws.functions.invoke(operate, payload.encode()).result[
+        outcomes[request["action"]] = aws.functions.invoke(api_arn, payload.encode()).result[
             "outcome"
         ]
-    assert answers == {"pause": "paused", "switchover": "accepted"}
-    offered = re.findall(r'"action&quot;: &quot;(\w+)', widget(calm).replace("{&quot;", '"'))
-    assert {"cancel", "resume"} <= set(offered)
+    assert outcomes == {"pause": "paused", "switchover": "accepted"}
+    offered_actions = re.findall(
+        r'"action&quot;: &quot;(\w+)', invoke_widget(steady_cluster).replace("{&quot;", '"')
+    )
+    assert {"cancel", "resume"} <= set(offered_actions)
 
 
-def test_there_is_a_button_for_a_fit_node_only(
+def test_switchover_button_is_shown_only_for_eligible_node(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2", lost=("n1",)))
-    assert "Switch over to n2" in shown(board, cluster)
+    assert "Switch over to n2" in render_page(board, cluster)
     local.wait(120)
     local.hear(cluster.stands_by("n2"))
-    assert "Switch over to n2" in shown(board, cluster), "n1 has no way to AWS, and n2 sees it"
+    assert "Switch over to n2" in render_page(board, cluster), (
+        "n1 cannot reach AWS, but n2 can reach n1"
+    )
     local.hear(cluster.stands_by("n2", failing=("disk full",)))
-    assert "over to n2" not in shown(board, cluster)
+    assert "over to n2" not in render_page(board, cluster)
 
 
-def test_text_from_a_node_is_shown_and_never_obeyed(calm: Cluster) -> None:
-    calm.say(calm.stands_by("n2", failing=(HOSTILE,)))
-    page = widget(calm)
+def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
+    steady_cluster.say(steady_cluster.stands_by("n2", failing=(XSS_PAYLOAD,)))
+    page = invoke_widget(steady_cluster)
     assert "<img" not in page
     assert "n2 is unhealthy: its agent reports “(img src=x onerror=alert(1))" in page
 
 
-def test_follows_the_consoles_theme_and_answers_its_editor(calm: Cluster) -> None:
-    dark = widget(calm, widgetContext={"theme": "dark"})
+def test_widget_follows_console_theme_and_returns_description_on_request(
+    steady_cluster: Cluster,
+) -> None:
+    dark = invoke_widget(steady_cluster, widgetContext={"theme": "dark"})
     assert 'class="eip dark cwdb-no-default-styles"' in dark
     contexts: list[Any] = [None, {}, {"theme": '"><script>'}, [], "dark", {"forms": {"all": [1]}}]
     for context in contexts:
-        assert 'class="eip cwdb-no-default-styles"' in widget(calm, widgetContext=context)
-    assert widget(calm, describe=True) == DESCRIPTION
+        assert 'class="eip cwdb-no-default-styles"' in invoke_widget(
+            steady_cluster, widgetContext=context
+        )
+    assert invoke_widget(steady_cluster, describe=True) == DESCRIPTION
 
 
-def test_without_a_parameter_it_shows_what_the_watch_has_seen(calm: Cluster) -> None:
-    with fleet(calm, []):
-        assert "<h2>0 clusters</h2>" in widget(calm, cluster="")
-    with fleet(calm, [calm.id]):
-        assert f"<h2>{calm.id}</h2>" in widget(calm, cluster="")
-    with fleet(calm, ["a", calm.id]):
-        assert "<h2>2 clusters</h2>" in widget(calm, cluster="")
+def test_widget_without_cluster_parameter_shows_clusters_known_to_reconciler(
+    steady_cluster: Cluster,
+) -> None:
+    with fleet(steady_cluster, []):
+        assert "<h2>0 clusters</h2>" in invoke_widget(steady_cluster, cluster="")
+    with fleet(steady_cluster, [steady_cluster.id]):
+        assert f"<h2>{steady_cluster.id}</h2>" in invoke_widget(steady_cluster, cluster="")
+    with fleet(steady_cluster, ["a", steady_cluster.id]):
+        assert "<h2>2 clusters</h2>" in invoke_widget(steady_cluster, cluster="")
 
 
-def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
+def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
@@ -156,24 +168,26 @@ def test_a_failed_service_is_over_within_seconds_of_the_other_nodes_start(
     local.hear(local.n1_dies(cluster))
     local.hear(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
-    page = shown(board, cluster)
+    page = render_page(board, cluster)
     assert f"{cluster.public_ip} is on n2" in page
     assert f"<b>{cluster.id} is at risk: n1 cannot take over.</b>" in page
     assert "DOWN" not in page
 
 
-def test_repeats_what_only_ec2_could_tell_the_watch_and_since_when(
+def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1"))
     local.hear(cluster.stands_by("n2"))
     n2 = cluster.instance("n2")
-    word = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
-    known = Problem(cluster.id, n2, "node", WARNING, "", since_ms=local.now_ms - 300_000)
-    memory = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-    memory.save_check(cluster.id, CheckResult({"eip": word}, alerts={known.key: AlertState(known)}))
-    page = shown(board, cluster)
+    findings = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
+    problem = Problem(cluster.id, n2, "node", WARNING, "", since_ms=local.now_ms - 300_000)
+    fleet_store = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
+    fleet_store.save_check(
+        cluster.id, CheckResult({"eip": findings}, alerts={problem.key: AlertState(problem)})
+    )
+    page = render_page(board, cluster)
     assert 'n2 cannot take over.</b><span class="dim"> Started 5 min ago.<' in page
     assert (
         "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation." in page

@@ -1,4 +1,4 @@
-"""What the probe saw from outside, on the dashboard's page."""
+"""Tests for how the dashboard shows the results of the external probe."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ REFUSED = "203.0.113.1:443: Connection refused"
 
 
 @pytest.fixture
-def note(monkeypatch: pytest.MonkeyPatch) -> Callable[..., dict[str, Any]]:
-    """The probe's own way to write down what it saw."""
+def build_probe_update(monkeypatch: pytest.MonkeyPatch) -> Callable[..., dict[str, Any]]:
+    """Return the probe's own function that builds the DynamoDB update for its results."""
     monkeypatch.setenv("TARGETS", "127.0.0.1:1")
-    written: Callable[..., dict[str, Any]] = runpy.run_path(str(PROBE))["note"]
-    return written
+    function: Callable[..., dict[str, Any]] = runpy.run_path(str(PROBE))["note"]
+    return function
 
 
 @pytest.fixture
-def seen(
-    local: Local, cluster: Cluster, note: Callable[..., dict[str, Any]]
+def record_probe(
+    local: Local, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
 ) -> Callable[[str | None], None]:
-    """The probe has just looked at the cluster's address."""
+    """Return a function that records a probe result for the cluster's address."""
 
-    def look(why: str | None = None) -> None:
-        looked = note({f"{cluster.public_ip}:443": why}, local.now_ms)
-        local.dynamodb.update_item(TableName=cluster.table_name, **looked)
+    def record(error: str | None = None) -> None:
+        update = build_probe_update({f"{cluster.public_ip}:443": error}, local.now_ms)
+        local.dynamodb.update_item(TableName=cluster.table_name, **update)
 
-    return look
+    return record
 
 
 @pytest.fixture
@@ -45,17 +45,17 @@ def page(board: Dashboard, cluster: Cluster) -> Callable[[], str]:
     return lambda: board.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
-def test_the_page_has_the_probes_word(
-    local: Local, cluster: Cluster, seen: Callable[..., None], page: Callable[[], str]
+def test_page_shows_outcome_and_age_of_probe_result(
+    local: Local, cluster: Cluster, record_probe: Callable[..., None], page: Callable[[], str]
 ) -> None:
     local.settle_on_n1(cluster)
-    seen()
-    assert "has no result since the move" in page(), "the node before may still answer"
+    record_probe()
+    assert "has no result since the move" in page(), "the previous node may have responded"
     local.wait(60)
-    seen()
+    record_probe()
     local.wait(10)
     assert "The external probe succeeded 10 s ago." in page()
-    seen(REFUSED)
+    record_probe(REFUSED)
     local.wait(50)
     assert "The external probe has failed for " in page()
     assert REFUSED in page()
@@ -66,7 +66,7 @@ def test_the_page_has_the_probes_word(
 
 
 @pytest.mark.parametrize("value", [{"N": "1.5"}, {"SS": ["a"]}, {"S": "soon"}])
-def test_what_the_probe_would_not_write_is_as_if_nobody_had_looked(
+def test_malformed_probe_result_is_treated_as_no_probe(
     local: Local, cluster: Cluster, value: Any, page: Callable[[], str]
 ) -> None:
     local.settle_on_n1(cluster)
@@ -80,14 +80,16 @@ def test_what_the_probe_would_not_write_is_as_if_nobody_had_looked(
         )
 
 
-def test_a_port_that_the_probe_no_longer_looks_at_says_nothing(
-    local: Local, cluster: Cluster, note: Callable[..., dict[str, Any]]
+def test_result_for_port_that_is_no_longer_probed_is_ignored(
+    local: Local, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
 ) -> None:
-    memory = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-    for port, why, after_s in ((443, REFUSED, 0), (25, None, 0), (8443, None, 600)):
-        looked = note({f"{cluster.public_ip}:{port}": why}, local.now_ms + after_s * 1000)
-        local.dynamodb.update_item(TableName=cluster.table_name, **looked)
-    assert memory.read_probe_results()[cluster.public_ip].error == ""
-    looked = note({f"{cluster.public_ip}:25": REFUSED}, local.now_ms + 600_000)
-    local.dynamodb.update_item(TableName=cluster.table_name, **looked)
-    assert memory.read_probe_results()[cluster.public_ip].error == REFUSED
+    fleet_store = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
+    for port, error, delay_seconds in ((443, REFUSED, 0), (25, None, 0), (8443, None, 600)):
+        update = build_probe_update(
+            {f"{cluster.public_ip}:{port}": error}, local.now_ms + delay_seconds * 1000
+        )
+        local.dynamodb.update_item(TableName=cluster.table_name, **update)
+    assert fleet_store.read_probe_results()[cluster.public_ip].error == ""
+    update = build_probe_update({f"{cluster.public_ip}:25": REFUSED}, local.now_ms + 600_000)
+    local.dynamodb.update_item(TableName=cluster.table_name, **update)
+    assert fleet_store.read_probe_results()[cluster.public_ip].error == REFUSED

@@ -1,4 +1,4 @@
-"""The look of each minute at many clusters: turns, and what one of them does to the others."""
+"""Tests for the reconciler with many clusters: dry run rotation, batching and fault isolation."""
 
 from __future__ import annotations
 
@@ -29,100 +29,102 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 
-def test_a_cluster_of_another_stack_is_left_alone(watched: Watched, new_cluster: Any) -> None:
+def test_cluster_of_another_stack_is_ignored(watched: Watched, new_cluster: Any) -> None:
     other = new_cluster()
     watched.watch = replace(watched.watch, ec2=OnlyOne(watched.local.ec2, other.id))
     assert watched.look(1) == {"clusters": 0, "not_ready": 0}
 
 
-def test_each_cluster_has_its_dry_runs_in_turn_and_after_all_the_others() -> None:
-    many = frozenset(f"c{number}" for number in range(3 * DRY_RUN_CLUSTERS_PER_MINUTE))
-    turns = [_rotate_clusters(many, minute * 60_000) for minute in range(len(many))]
-    assert all(sorted(turn) == sorted(many) for turn in turns)
+def test_dry_runs_rotate_through_all_clusters() -> None:
+    cluster_ids = frozenset(f"c{number}" for number in range(3 * DRY_RUN_CLUSTERS_PER_MINUTE))
+    rotations = [
+        _rotate_clusters(cluster_ids, minute * 60_000) for minute in range(len(cluster_ids))
+    ]
+    assert all(sorted(rotation) == sorted(cluster_ids) for rotation in rotations)
     assert {
-        cluster for turn in turns[:4] for cluster in turn[-DRY_RUN_CLUSTERS_PER_MINUTE:]
-    } == many
-    assert {turn[-DRY_RUN_CLUSTERS_PER_MINUTE] for turn in turns} == many, (
-        "who is last gets none if there are too many"
+        cluster for rotation in rotations[:4] for cluster in rotation[-DRY_RUN_CLUSTERS_PER_MINUTE:]
+    } == cluster_ids
+    assert {rotation[-DRY_RUN_CLUSTERS_PER_MINUTE] for rotation in rotations} == cluster_ids, (
+        "the order must rotate, because the last clusters get no dry run if the budget runs out"
     )
     assert _rotate_clusters(frozenset(), 0) == []
 
 
 @pytest.mark.parametrize(
-    ("lasts_ms", "throttled", "holds_back"),
+    ("age_ms", "throttled", "expected"),
     [(1_000, False, True), (STUCK_MOVE_AGE_MS, False, False), (STUCK_MOVE_AGE_MS, True, True)],
     ids=["now", "stuck", "throttled"],
 )
-def test_a_move_has_ec2s_tokens_for_itself_unless_it_is_stuck(
-    lasts_ms: int, *, throttled: bool, holds_back: bool
+def test_move_counts_as_active_unless_it_is_stuck_without_throttling(
+    age_ms: int, *, throttled: bool, expected: bool
 ) -> None:
-    moving = address(phase=Phase.MOVING, changed_at_ms=NOW - lasts_ms, throttled=throttled)
-    assert _has_active_move(snapshot(at=moving), POLICY, NOW) is holds_back
+    moving = address(phase=Phase.MOVING, changed_at_ms=NOW - age_ms, throttled=throttled)
+    assert _has_active_move(snapshot(at=moving), POLICY, NOW) is expected
 
 
-class Ec2:
-    """Refuses each dry run, or throttles."""
+class FakeEc2:
+    """A fake EC2 client that denies or throttles every dry run."""
 
     def __init__(self, code: str = "UnauthorizedOperation") -> None:
-        self.code, self.asked = code, 0
+        self.code, self.call_count = code, 0
 
     @property
     def providers(self) -> dict[str, Any]:
-        """This fake is also the provider of Elastic IPs."""
+        """Return this fake as the provider of Elastic IPs."""
         return {ELASTIC_IP: self}
 
     def dry_run(self, *_place: str) -> str | None:
-        self.asked += 1
+        self.call_count += 1
         if self.code == "RequestLimitExceeded":
             raise Ec2Error(self.code, "throttled", FailureKind.THROTTLED)
         return self.code
 
 
-def test_a_throttled_dry_run_is_the_last_one_and_what_is_remembered_stands(
+def test_throttling_stops_dry_runs_and_keeps_previous_findings(
     watched: Watched,
 ) -> None:
     watched.calm()
-    snapshot = watched.cluster.snapshot
+    state = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
-    case = RuleContext(snapshot, snapshot.addresses["eip"], policy, now)
-    found, refusing = watched.watch.ec2.scan_tags(), DryRunBudget(cast("Any", Ec2()))
-    word = refusing.check_address(case, found, None)
-    assert word == Ec2Findings(
+    context = RuleContext(state, state.addresses["eip"], policy, now)
+    tag_scan, denied = watched.watch.ec2.scan_tags(), DryRunBudget(cast("Any", FakeEc2()))
+    findings = denied.check_address(context, tag_scan, None)
+    assert findings == Ec2Findings(
         now, dry_run_errors={watched.cluster.instance("n2"): "UnauthorizedOperation"}
     )
-    assert refusing.remaining == DRY_RUNS_PER_MINUTE - 1
-    throttled = DryRunBudget(cast("Any", Ec2("RequestLimitExceeded")))
+    assert denied.remaining == DRY_RUNS_PER_MINUTE - 1
+    throttled = DryRunBudget(cast("Any", FakeEc2("RequestLimitExceeded")))
     for _ in range(2):
-        assert throttled.check_address(case, found, word) == word
-    assert throttled.ec2.asked == 1  # type: ignore[attr-defined]
+        assert throttled.check_address(context, tag_scan, findings) == findings
+    assert throttled.ec2.call_count == 1  # type: ignore[attr-defined]
 
 
-def test_no_dry_run_begins_late_in_a_run_since_one_may_take_seconds(
+def test_slow_reconciler_run_starts_no_dry_run(
     watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     watched.calm()
-    ec2, instances = Ec2(), watched.watch.ec2.describe_tagged_nodes
+    ec2, describe_nodes = FakeEc2(), watched.watch.ec2.describe_tagged_nodes
 
-    def slowly() -> Any:
+    def describe_nodes_slowly() -> Any:
         watched.local.now_ms += DRY_RUN_TIME_LIMIT_MS
         watched.calm()
-        return instances()
+        return describe_nodes()
 
     monkeypatch.setattr(watched.watch.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run)
     watched.look(1)
-    monkeypatch.setattr(watched.watch.ec2, "describe_tagged_nodes", slowly)
-    assert (watched.look(1)["clusters"], ec2.asked) == (1, 1)
+    monkeypatch.setattr(watched.watch.ec2, "describe_tagged_nodes", describe_nodes_slowly)
+    assert (watched.look(1)["clusters"], ec2.call_count) == (1, 1)
 
 
-def test_clusters_are_read_together_and_their_list_outgrows_one_item(
+def test_clusters_are_read_in_batch_and_id_list_spans_multiple_items(
     watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = watched.cluster.table_name
-    memory = DynamoDbFleetStore(watched.local.dynamodb, table)
+    store = DynamoDbFleetStore(watched.local.dynamodb, table)
     monkeypatch.setattr(fleet_store, "MAX_IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
-    memory.save_cluster_ids(ids)
-    assert memory.list_cluster_ids() == ids
+    store.save_cluster_ids(ids)
+    assert store.list_cluster_ids() == ids
     watched.watch.fleet_store.save_cluster_ids(ids)
     watched.local.calls.made.clear()
     assert watched.look(1)["clusters"] == 1
@@ -130,7 +132,7 @@ def test_clusters_are_read_together_and_their_list_outgrows_one_item(
     assert reads == ["BatchGetItem"]
 
 
-def test_where_many_cannot_be_read_at_once_each_is_read_by_itself(
+def test_clusters_are_read_individually_when_batch_read_fails(
     watched: Watched, aws: EmbeddedAws
 ) -> None:
     fault = aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
@@ -140,7 +142,7 @@ def test_where_many_cannot_be_read_at_once_each_is_read_by_itself(
         fault.clear()
 
 
-def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
+def test_failed_check_of_one_cluster_does_not_block_other_clusters(
     watched: Watched,
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
@@ -150,4 +152,4 @@ def test_a_cluster_that_cannot_be_looked_at_keeps_no_other_one_from_it(
         watched.look()
     assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
     assert "Cluster check failed cluster=0-broken" in str(watched.local.told)
-    assert watched.heard.kinds == ["Problem Opened"], "of the other one"
+    assert watched.heard.kinds == ["Problem Opened"], "the other cluster must still raise its alert"

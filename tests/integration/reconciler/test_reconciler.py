@@ -1,4 +1,4 @@
-"""The look of each minute, at the real function and at instants that the test sets."""
+"""Tests for the reconciler, both as the deployed function and in process with a fake clock."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from support.local_reconciler import CALM, Forgetful, Watched
 from lab.embedded.cloud import EmbeddedAws
 
 
-class TestTheRealFunction:
-    def test_finds_a_calm_cluster_ready_for_two_descriptions_and_a_dry_run(
+class TestDeployedFunction:
+    def test_run_on_healthy_cluster_makes_two_describe_calls_and_only_dry_runs(
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
@@ -26,27 +26,32 @@ class TestTheRealFunction:
         cluster.say(cluster.stands_by("n2"))
         aws.invoke("Reconciler", {})
         since = aws.journal.now()
-        looked = aws.invoke("Reconciler", {})
-        assert looked.error is None
-        assert looked.result["clusters"] >= 1
-        clusters = looked.result["clusters"]
-        made = [call.operation for call in cluster.calls(since, "Reconciler")]
-        assert made.count("DescribeAddresses") == 1
-        assert made.count("DescribeInstances") == 1
-        assert made.count("GetItem") == made.count("PutItem") == made.count("PutEvents") == 1
-        assert made.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
-        assert "UpdateItem" not in made
+        invocation = aws.invoke("Reconciler", {})
+        assert invocation.error is None
+        assert invocation.result["clusters"] >= 1
+        clusters = invocation.result["clusters"]
+        operations = [call.operation for call in cluster.calls(since, "Reconciler")]
+        assert operations.count("DescribeAddresses") == 1
+        assert operations.count("DescribeInstances") == 1
+        assert (
+            operations.count("GetItem")
+            == operations.count("PutItem")
+            == operations.count("PutEvents")
+            == 1
+        )
+        assert operations.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
+        assert "UpdateItem" not in operations
         dry_runs = [
             c for c in cluster.calls(since, "Reconciler") if c.operation == "AssociateAddress"
         ]
         assert dry_runs
         assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
         assert cluster.moves(since) == []
-        levels = [(name, "Stack", "eip-arbiter", 0) for name in CALM]
-        assert metrics(looked) == levels
-        assert lines(looked) == []
+        gauges = [(name, "Stack", "eip-arbiter", 0) for name in CALM]
+        assert metrics(invocation) == gauges
+        assert lines(invocation) == []
 
-    def test_is_what_the_schedule_invokes(self, aws: EmbeddedAws) -> None:
+    def test_schedule_invokes_reconciler_every_minute(self, aws: EmbeddedAws) -> None:
         (rule,) = [
             rule
             for rule in aws.client("events", "looks").list_rules()["Rules"]
@@ -54,22 +59,22 @@ class TestTheRealFunction:
         ]
         assert rule["ScheduleExpression"] == "rate(1 minute)"
         (target,) = aws.client("events", "looks").list_targets_by_rule(Rule=rule["Name"])["Targets"]
-        watch = aws.functions.get("Reconciler").spec.arn
-        assert target["Arn"] == watch
-        assert aws.functions.refusal(watch, "events.amazonaws.com", rule["Arn"]) is None
+        reconciler_arn = aws.functions.get("Reconciler").spec.arn
+        assert target["Arn"] == reconciler_arn
+        assert aws.functions.refusal(reconciler_arn, "events.amazonaws.com", rule["Arn"]) is None
 
-    def test_an_aws_error_fails_the_run_and_counts(self, aws: EmbeddedAws) -> None:
+    def test_aws_error_fails_run_and_is_counted_as_unchecked(self, aws: EmbeddedAws) -> None:
         aws.faults.set("error", principal="Reconciler", operation="DescribeAddresses", status=500)
-        looked = aws.invoke("Reconciler", {})
-        assert looked.error is not None
-        assert [value > 0 for name, *_, value in metrics(looked) if name == "Unchecked"] == [True]
+        invocation = aws.invoke("Reconciler", {})
+        assert invocation.error is not None
+        assert [value > 0 for name, *_, value in metrics(invocation) if name == "Unchecked"] == [
+            True
+        ]
 
 
 @pytest.mark.long
 class TestReadiness:
-    def test_is_said_of_a_calm_cluster_and_nothing_is_written_but_the_cluster(
-        self, watched: Watched
-    ) -> None:
+    def test_healthy_cluster_is_ready_and_its_state_is_unchanged(self, watched: Watched) -> None:
         watched.calm()
         before = watched.cluster.item()
         assert watched.look(1) == {"clusters": 1, "not_ready": 0}
@@ -78,7 +83,7 @@ class TestReadiness:
         assert watched.cluster.item() == before
         assert watched.heard.said == []
 
-    def test_a_problem_is_told_to_people_and_the_history_when_it_lasts_and_when_it_ends(
+    def test_lasting_problem_is_notified_and_recorded_when_opened_and_resolved(
         self, watched: Watched
     ) -> None:
         for _ in range(4):
@@ -89,16 +94,18 @@ class TestReadiness:
         watched.calm()
         watched.look(1)
         assert watched.heard.kinds == ["Problem Opened", "Problem Resolved"]
-        began, ended = (line["message"]["S"] for line in watched.cluster.history("update"))
-        fact = f"{watched.cluster.id} is at risk: n2 cannot take over."
-        assert began.startswith(f"problem: {fact} n2 is unhealthy: its agent reports “disk full”.")
-        assert ended.startswith(f"problem: Resolved: {fact}")
+        opened, resolved = (entry["message"]["S"] for entry in watched.cluster.history("update"))
+        message = f"{watched.cluster.id} is at risk: n2 cannot take over."
+        assert opened.startswith(
+            f"problem: {message} n2 is unhealthy: its agent reports “disk full”."
+        )
+        assert resolved.startswith(f"problem: Resolved: {message}")
         watched.local.wait(3_600)
         watched.calm()
         watched.look(1)
         assert watched.seen == CheckResult()
 
-    def test_what_ec2_would_refuse_is_found_before_it_is_needed(
+    def test_dry_run_detects_missing_permission_before_failover(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         aws.faults.set(
@@ -115,46 +122,44 @@ class TestReadiness:
             "Run eip-agent doctor on n2 to see how to fix it."
         )
 
-    def test_ec2s_refusal_stands_until_ec2_is_asked_again(
+    def test_dry_run_error_is_kept_until_next_dry_run(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         code, move = "UnauthorizedOperation", "AssociateAddress"
         fault = aws.faults.set("error", principal="local", operation=move, code=code, status=403)
         watched.calm()
         watched.look(1)
-        asked = watched.seen.ec2["eip"]
+        first_findings = watched.seen.ec2["eip"]
         watched.calm(failing=("disk full",))
         watched.look(1)
-        word = watched.seen.ec2["eip"]
-        assert word.dry_run_errors == asked.dry_run_errors
+        later_findings = watched.seen.ec2["eip"]
+        assert later_findings.dry_run_errors == first_findings.dry_run_errors
         fault.clear()
         watched.calm()
         watched.look(1)
         assert watched.seen.ec2 == {}
 
-    def test_an_interface_that_is_gone_is_replaced_by_the_one_that_ec2_describes(
-        self, watched: Watched
-    ) -> None:
-        """A dry run is a check of permissions: it may not see that the interface is no more."""
-        snapshot = watched.cluster.snapshot
-        n2 = snapshot.nodes[watched.cluster.instance("n2")]
-        gone = replace(n2, interface_id="eni-00000000000000bad")
-        watched.local.arbiter.store.register(watched.cluster.id, gone, ())
+    def test_deleted_interface_is_replaced_with_interface_from_ec2(self, watched: Watched) -> None:
+        """A dry run checks permissions, so it may not detect that the interface was deleted."""
+        state = watched.cluster.snapshot
+        n2 = state.nodes[watched.cluster.instance("n2")]
+        stale_node = replace(n2, interface_id="eni-00000000000000bad")
+        watched.local.arbiter.store.register(watched.cluster.id, stale_node, ())
         watched.calm()
         watched.look(1)
         assert watched.problems == ""
         assert watched.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
 
-    def test_an_unfit_standby_is_not_asked_about_at_ec2(
+    def test_unhealthy_standby_node_gets_no_dry_run(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         watched.calm(failing=("disk full",))
         since = aws.journal.now()
         watched.look(1)
-        made = [call.operation for call in watched.cluster.calls(since, "local")]
-        assert "AssociateAddress" not in made
+        operations = [call.operation for call in watched.cluster.calls(since, "local")]
+        assert "AssociateAddress" not in operations
 
-    def test_what_ec2_tells_right_after_a_move_is_no_drift(
+    def test_stale_ec2_data_right_after_move_is_not_drift(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         aws.faults.describe_lag_seconds = 600.0
@@ -165,7 +170,7 @@ class TestReadiness:
         watched.calm()
         assert watched.look(1)["not_ready"] == 1
 
-    def test_drift_is_found_in_ec2s_own_words(self, watched: Watched) -> None:
+    def test_drift_is_reported_with_interface_from_ec2(self, watched: Watched) -> None:
         watched.local.wait(60)
         watched.calm()
         watched.cluster.world.associate("n2")
@@ -176,7 +181,7 @@ class TestReadiness:
             f"EC2 showed it on {interface} 0 s ago."
         )
 
-    def test_an_address_that_lost_its_tag_is_still_looked_at(
+    def test_address_that_lost_its_tag_is_still_checked(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         watched.calm()
@@ -193,58 +198,60 @@ class TestReadiness:
 
 
 @pytest.mark.long
-class TestWhileAwsFails:
-    def test_what_the_bus_did_not_take_is_told_by_the_next_look_even_without_its_mail(
+class TestAwsFailures:
+    def test_alert_is_retried_after_eventbridge_error_and_counts_as_sent_despite_sns_error(
         self, aws: EmbeddedAws, watched: Watched
     ) -> None:
         arbiter = replace(watched.local.arbiter, notifier=watched.local.announcer(aws))
         watched.watch = replace(watched.watch, arbiter=arbiter)
         aws.faults.set("error", principal="local", operation="PutEvents", status=400)
         watched.look()
-        assert not any(each.notified_severity for each in watched.seen.alerts.values())
+        assert not any(alert.notified_severity for alert in watched.seen.alerts.values())
         aws.faults.clear()
         aws.faults.set("error", principal="local", operation="Publish", status=400)
         watched.look()
         assert watched.seen.alerts[f"{watched.cluster.id}/eip/down"].notified_severity == "critical"
 
-    def test_people_hear_of_an_outage_while_ec2_does_not_answer(
-        self, aws: EmbeddedAws, watched: Watched
-    ) -> None:
+    def test_outage_alert_is_sent_while_ec2_fails(self, aws: EmbeddedAws, watched: Watched) -> None:
         watched.calm()
         watched.look(1)
         aws.faults.set("error", principal="local", service="ec2", status=400)
         with pytest.raises(Ec2Error):
             watched.look()
-        assert [each.detail["severity"] for each in watched.heard.said] == ["critical"]
+        assert [notification.detail["severity"] for notification in watched.heard.said] == [
+            "critical"
+        ]
         assert watched.gauges[-1] == {**CALM, "Down": 1, "Unchecked": 1}
 
-    def test_after_an_outage_of_its_own_the_arbiter_says_so_and_blames_no_node(
+    def test_control_plane_outage_is_recorded_and_raises_no_alert_on_first_run(
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(Forgetful, "record_run", DynamoDbFleetStore.record_run)
         watched.watch.fleet_store.record_run(watched.local.now_ms)
         watched.look(240)
         assert watched.heard.said == []
-        (line,) = watched.cluster.history("update")
-        assert line["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
+        (entry,) = watched.cluster.history("update")
+        assert (
+            entry["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
+        )
         watched.look()
         assert watched.heard.kinds == ["Problem Opened"]
 
 
 @pytest.mark.long
 class TestWithoutReports:
-    def test_a_move_that_nobody_finished_is_carried_on(
+    def test_interrupted_move_is_resumed(
         self, watched: Watched, cluster: Cluster, local: Local
     ) -> None:
         local.hear(cluster.report("n1", cause="release"))
-        # The claim's own record, and the grant's commit: then the invocation dies.
+        # The invocation crashes after two writes: storing the claim and committing the grant.
         local.crashes(2, lambda: local.hear(cluster.claims("n2", lost=())))
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
         watched.look()
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert "Address Moved" in watched.heard.kinds
 
-    def test_a_move_that_ec2_still_refuses_is_stuck_and_said_to_be(
+    def test_move_that_ec2_keeps_rejecting_raises_critical_alert(
         self, aws: EmbeddedAws, watched: Watched, cluster: Cluster, local: Local
     ) -> None:
         aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
@@ -252,26 +259,26 @@ class TestWithoutReports:
         local.hear(cluster.claims("n2", lost=()))
         watched.look()
         watched.look()
-        (told,) = watched.heard.said
-        assert told.detail["severity"] == "critical"
+        (notification,) = watched.heard.said
+        assert notification.detail["severity"] == "critical"
         assert cluster.address.phase is Phase.MOVING
 
 
-def test_what_is_remembered_comes_back_as_it_was(watched: Watched) -> None:
-    word = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
+def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(watched: Watched) -> None:
+    findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
     problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "resume"})
-    seen = CheckResult(
-        {"eip": word}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
+    result = CheckResult(
+        {"eip": findings}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
     )
-    memory = DynamoDbFleetStore(watched.local.dynamodb, watched.cluster.table_name)
-    memory.save_check(watched.cluster.id, seen)
-    assert memory.read_last_check(watched.cluster.id) == seen
-    memory.save_silences(watched.cluster.id, {"a": 5, "b": 6})
-    memory.save_silences(watched.cluster.id, {"a": 0})
-    memory.save_check(watched.cluster.id, seen)
-    assert memory.read_last_check(watched.cluster.id) == replace(seen, silences={"b": 6})
-    assert memory.read_last_check("nobody") == CheckResult()
-    known = memory.list_cluster_ids()
-    memory.save_cluster_ids(known | {"a", "b"})
-    assert memory.list_cluster_ids() == known | {"a", "b"}
-    memory.save_cluster_ids(known)
+    store = DynamoDbFleetStore(watched.local.dynamodb, watched.cluster.table_name)
+    store.save_check(watched.cluster.id, result)
+    assert store.read_last_check(watched.cluster.id) == result
+    store.save_silences(watched.cluster.id, {"a": 5, "b": 6})
+    store.save_silences(watched.cluster.id, {"a": 0})
+    store.save_check(watched.cluster.id, result)
+    assert store.read_last_check(watched.cluster.id) == replace(result, silences={"b": 6})
+    assert store.read_last_check("nobody") == CheckResult()
+    original_ids = store.list_cluster_ids()
+    store.save_cluster_ids(original_ids | {"a", "b"})
+    assert store.list_cluster_ids() == original_ids | {"a", "b"}
+    store.save_cluster_ids(original_ids)

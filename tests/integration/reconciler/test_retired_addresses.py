@@ -1,4 +1,4 @@
-"""What was given up on purpose keeps no alarm on: an address or a cluster that is no more."""
+"""Tests that an address or a cluster that was removed on purpose does not keep an alert open."""
 
 from __future__ import annotations
 
@@ -12,42 +12,42 @@ from lab.embedded.world import CLUSTER_TAG
 
 pytestmark = pytest.mark.long
 
-HOUR = 3600
+HOUR_SECONDS = 3600
 
 
 @pytest.fixture
 def untagged(aws: EmbeddedAws, watched: Watched) -> Watched:
-    """A cluster that was looked at, whose address lost its tag since."""
+    """Return a cluster whose address lost its tag after the reconciler had checked it."""
     watched.calm()
     watched.look(1)
-    set_tag(aws, watched, there=False)
+    set_tag(aws, watched, present=False)
     return watched
 
 
-def set_tag(aws: EmbeddedAws, watched: Watched, *, there: bool) -> None:
+def set_tag(aws: EmbeddedAws, watched: Watched, *, present: bool) -> None:
     ec2, tag = aws.client("ec2", "looks"), {"Key": CLUSTER_TAG}
     allocation_id = watched.cluster.world.addresses["eip"].allocation_id
-    if there:
+    if present:
         tagged = {**tag, "Value": watched.cluster.id}
         ec2.create_tags(Resources=[allocation_id], Tags=[tagged])
     else:
         ec2.delete_tags(Resources=[allocation_id], Tags=[tag])
 
 
-def without_the_resource(watched: Watched, pacemaker: str = "online") -> None:
-    """Both nodes report, and Pacemaker knows of no such resource any more."""
+def report_without_resource(watched: Watched, pacemaker: str = "online") -> None:
+    """Send reports from both nodes in which Pacemaker no longer has the resource."""
     for name in ("n1", "n2"):
         report = watched.cluster.stands_by(name)
-        in_its_eyes = replace(report.pacemaker, state=pacemaker)
-        watched.local.hear(replace(report, pacemaker=in_its_eyes, resources={}))
+        pacemaker_status = replace(report.pacemaker, state=pacemaker)
+        watched.local.hear(replace(report, pacemaker=pacemaker_status, resources={}))
 
 
-def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forgotten(
+def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired(
     untagged: Watched,
 ) -> None:
     for _ in range(2):
         assert untagged.look() == {"clusters": 1, "not_ready": 1}
-    assert untagged.look(HOUR) == {"clusters": 1, "not_ready": 0}
+    assert untagged.look(HOUR_SECONDS) == {"clusters": 1, "not_ready": 0}
     assert untagged.heard.kinds == ["Problem Opened", "Problem Resolved"]
     assert untagged.gauges[-1] == CALM
     assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
@@ -55,39 +55,41 @@ def test_a_cluster_whose_agents_are_silent_is_an_alarm_for_an_hour_and_then_forg
     assert untagged.gauges[-1] == CALM
 
 
-def test_it_is_back_as_soon_as_its_address_is_tagged_again(
+def test_retired_cluster_returns_when_its_address_is_tagged_again(
     aws: EmbeddedAws, untagged: Watched
 ) -> None:
-    untagged.look(2 * HOUR)
+    untagged.look(2 * HOUR_SECONDS)
     assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
-    set_tag(aws, untagged, there=True)
+    set_tag(aws, untagged, present=True)
     assert untagged.look() == {"clusters": 1, "not_ready": 1}
     assert untagged.watch.fleet_store.list_cluster_ids() == {untagged.cluster.id}
 
 
-def test_an_address_whose_resource_was_deleted_is_retired_while_its_nodes_go_on(
+def test_untagged_address_is_retired_when_nodes_report_its_resource_deleted(
     untagged: Watched,
 ) -> None:
     untagged.look()
-    without_the_resource(untagged)
+    report_without_resource(untagged)
     assert untagged.look(1)["not_ready"] == 0
     assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
 
 
-def test_a_tag_that_was_lost_by_mistake_stays_an_alarm(untagged: Watched) -> None:
+def test_untagged_address_remains_a_problem_while_its_resource_runs(untagged: Watched) -> None:
     for _ in range(3):
-        untagged.local.wait(HOUR)
+        untagged.local.wait(HOUR_SECONDS)
         untagged.calm()
         assert untagged.look(1)["not_ready"] == 1
 
 
-def test_a_pacemaker_that_is_down_says_nothing_of_what_it_knows(untagged: Watched) -> None:
-    without_the_resource(untagged, pacemaker="offline")
+def test_untagged_address_is_not_retired_on_reports_from_offline_pacemaker(
+    untagged: Watched,
+) -> None:
+    report_without_resource(untagged, pacemaker="offline")
     assert untagged.look(1)["not_ready"] == 1
 
 
-def test_a_tagged_address_is_never_retired(watched: Watched) -> None:
+def test_tagged_address_is_never_retired(watched: Watched) -> None:
     watched.calm()
-    without_the_resource(watched)
-    assert watched.look(2 * HOUR)["not_ready"] == 1
+    report_without_resource(watched)
+    assert watched.look(2 * HOUR_SECONDS)["not_ready"] == 1
     assert watched.watch.fleet_store.list_cluster_ids() == {watched.cluster.id}

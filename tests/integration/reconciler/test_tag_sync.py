@@ -1,4 +1,4 @@
-"""What EC2's tags and descriptions say now is taken up each minute, without an agent's restart."""
+"""Tests that the reconciler applies changes in EC2 tags and instances without an agent restart."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ def node(watched: Watched, name: str) -> Node:
     return watched.cluster.snapshot.nodes[watched.cluster.instance(name)]
 
 
-class TestANode:
-    def test_that_lost_its_tag_has_no_say_any_more(self, ec2: Any, watched: Watched) -> None:
+class TestNodeSync:
+    def test_untagged_node_is_removed_and_its_reports_are_rejected(
+        self, ec2: Any, watched: Watched
+    ) -> None:
         instance = watched.cluster.instance("n2")
         untag(ec2, instance)
         watched.look(1)
@@ -47,23 +49,21 @@ class TestANode:
         with pytest.raises(ReportRejected, match="is not tagged"):
             watched.local.hear(watched.cluster.claims("n2"))
 
-    def test_that_belongs_to_another_cluster_now_leaves_this_one(
-        self, ec2: Any, watched: Watched
-    ) -> None:
+    def test_node_tagged_for_another_cluster_is_removed(self, ec2: Any, watched: Watched) -> None:
         instance = watched.cluster.instance("n2")
         tag(ec2, instance, CLUSTER_TAG, "another")
         watched.look(1)
         assert instance not in watched.cluster.snapshot.nodes
         assert f"n2 ({instance}) is tagged eip-arbiter:cluster=another" in str(watched.local.told)
 
-    def test_that_lost_its_tag_keeps_the_address(self, ec2: Any, watched: Watched) -> None:
+    def test_untagged_holder_keeps_address(self, ec2: Any, watched: Watched) -> None:
         watched.local.hear(watched.cluster.claims("n2"))
         assert watched.cluster.holder == "n1"
         untag(ec2, watched.cluster.instance("n1"))
         watched.look(1)
         assert (watched.cluster.holder, watched.cluster.world.holder()) == ("n1", "n1")
 
-    def test_that_a_list_by_tag_leaves_out_is_asked_about_by_its_id(
+    def test_node_missing_from_tag_query_is_described_by_id(
         self, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         before = watched.cluster.snapshot.nodes
@@ -72,15 +72,15 @@ class TestANode:
         assert watched.cluster.snapshot.nodes == before
         assert watched.local.calls.made.count("DescribeInstances") == len(before)
 
-    def test_that_is_terminated_stays_until_it_is_replaced(
+    def test_terminated_holder_remains_holder_and_raises_down_alert(
         self, ec2: Any, watched: Watched
     ) -> None:
         ec2.terminate_instances(InstanceIds=[watched.cluster.instance("n1")])
         watched.look()
         assert watched.cluster.holder == "n1"
-        assert [each.detail["kind"] for each in watched.heard.said] == ["down"]
+        assert [notification.detail["kind"] for notification in watched.heard.said] == ["down"]
 
-    def test_that_ec2_said_is_terminated_is_not_asked_about_each_minute(
+    def test_node_known_to_be_terminated_is_not_described_by_id(
         self, ec2: Any, watched: Watched
     ) -> None:
         instance = watched.cluster.instance("n2")
@@ -89,44 +89,48 @@ class TestANode:
         local.arbiter.on_instance_state(instance, "terminated", local.now_ms)
         local.forget()
         watched.look()
-        assert local.calls.made.count("DescribeInstances") == 1, "the list by tag"
+        assert local.calls.made.count("DescribeInstances") == 1, "only the query by tag is expected"
 
-    def test_has_its_tags_and_its_further_addresses_taken_up(
+    def test_new_tags_and_private_ips_are_applied_and_logged_once(
         self, ec2: Any, watched: Watched
     ) -> None:
         instance, before = watched.cluster.instance("n2"), node(watched, "n2")
         tag(ec2, instance, "eip-arbiter:nofailover", "true")
         tag(ec2, instance, "eip-arbiter:priority", "7")
-        floating = before.private_ips[0].rpartition(".")[0] + ".77"
+        secondary_ip = before.private_ips[0].rpartition(".")[0] + ".77"
         ec2.assign_private_ip_addresses(
-            NetworkInterfaceId=before.interface_id, PrivateIpAddresses=[floating]
+            NetworkInterfaceId=before.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         watched.look(1)
         after = node(watched, "n2")
         assert (after.nofailover, after.priority) == (True, 7)
-        assert after.private_ips == (*before.private_ips, floating)
+        assert after.private_ips == (*before.private_ips, secondary_ip)
         assert (after.registered_incarnation, after.report) == (
             before.registered_incarnation,
             before.report,
         )
-        told = str(watched.local.told)
+        first_log = str(watched.local.told)
         watched.look(1)
-        assert told.count("Node changed in EC2") == 1
+        assert first_log.count("Node changed in EC2") == 1
         assert str(watched.local.told).count("Node changed in EC2") == 1
 
-    def test_that_would_lose_an_elastic_ip_of_its_own_is_told_of_until_it_is_gone(
+    def test_nodes_own_elastic_ip_is_logged_and_tracked_until_disassociated(
         self, ec2: Any, watched: Watched
     ) -> None:
-        interface, own = node(watched, "n2").interface_id, ec2.allocate_address(Domain="vpc")
-        made = ec2.associate_address(AllocationId=own["AllocationId"], NetworkInterfaceId=interface)
+        interface, elastic_ip = node(watched, "n2").interface_id, ec2.allocate_address(Domain="vpc")
+        association = ec2.associate_address(
+            AllocationId=elastic_ip["AllocationId"], NetworkInterfaceId=interface
+        )
         watched.look(1)
-        assert f"n2 would lose its own Elastic IP {own['PublicIp']}" in str(watched.local.told)
-        ec2.disassociate_address(AssociationId=made["AssociationId"])
+        assert f"n2 would lose its own Elastic IP {elastic_ip['PublicIp']}" in str(
+            watched.local.told
+        )
+        ec2.disassociate_address(AssociationId=association["AssociationId"])
         watched.look(1)
         assert node(watched, "n2").own_elastic_ips == {}
 
     @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
-    def test_stays_as_it_was_while_ec2_does_not_answer_and_the_rest_goes_on(
+    def test_nodes_are_kept_and_move_is_resumed_when_describe_instances_fails(
         self, aws: EmbeddedAws, ec2: Any, watched: Watched, mode: Any
     ) -> None:
         untag(ec2, watched.cluster.instance("n1"))
@@ -141,7 +145,7 @@ class TestANode:
             "n2",
         )
 
-    def test_that_could_not_be_asked_about_by_its_id_stays(
+    def test_node_is_kept_when_describing_it_by_id_fails(
         self, aws: EmbeddedAws, watched: Watched, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
@@ -153,15 +157,15 @@ class TestANode:
         assert watched.local.told.of("failed")
 
 
-class TestAnAddress:
-    def allocation(self, watched: Watched, resource: str = "eip") -> str:
+class TestAddressSync:
+    def allocation_id(self, watched: Watched, resource: str = "eip") -> str:
         return watched.cluster.world.addresses[resource].allocation_id
 
     @pytest.mark.parametrize(
         ("key", "registered", "tagged"),
         [(RESOURCE_TAG, "eip", "vip"), (PRIVATE_IP_INDEX_TAG, "0", "1")],
     )
-    def test_with_an_edited_tag_stays_and_fails_over_and_is_reported_until_restored(
+    def test_edited_tag_is_reported_until_restored_and_does_not_block_failover(
         self,
         aws: EmbeddedAws,
         watched: Watched,
@@ -173,13 +177,13 @@ class TestAnAddress:
     ) -> None:
         cluster, ec2 = watched.cluster, aws.client("ec2", "looks")
         before, since = cluster.address, aws.journal.now()
-        tag(ec2, self.allocation(watched), key, tagged)
+        tag(ec2, self.allocation_id(watched), key, tagged)
         for _ in range(2):
             watched.local.wait(120)
             watched.calm()
             watched.look(1)
         assert (cluster.snapshot.addresses, cluster.moves(since)) == ({"eip": before}, [])
-        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"]
+        assert [notification.detail["kind"] for notification in watched.heard.said] == ["tags"]
         name = key.removeprefix("eip-arbiter:")
         mismatch = (
             f"registered with {name}={registered} but tagged {name}={tagged}: "
@@ -193,15 +197,15 @@ class TestAnAddress:
         watched.local.hear(watched.local.n1_dies(cluster))
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
 
-        tag(ec2, self.allocation(watched), key, registered)
+        tag(ec2, self.allocation_id(watched), key, registered)
         watched.look(1)
         assert "registered with" not in watched.problems
 
-    def test_with_an_edited_tag_gets_the_new_value_after_leave_and_a_new_report(
+    def test_edited_tag_is_applied_after_leave_and_new_report(
         self, ec2: Any, watched: Watched
     ) -> None:
         cluster, local = watched.cluster, watched.local
-        tag(ec2, self.allocation(watched), RESOURCE_TAG, "vip")
+        tag(ec2, self.allocation_id(watched), RESOURCE_TAG, "vip")
         watched.look(600)
         assert set(cluster.snapshot.addresses) == {"eip"}
         local.dispatch({"action": "leave", "cluster": cluster.id, "gone": ["n1", "n2"]})
@@ -210,16 +214,16 @@ class TestAnAddress:
         assert set(cluster.snapshot.addresses) == {"vip"}
         assert "registered with" not in watched.problems
 
-    def test_that_is_retired_reports_a_new_address_with_its_resource_name(
+    def test_new_address_with_resource_name_of_retired_address_is_reported(
         self, ec2: Any, watched: Watched
     ) -> None:
-        untag(ec2, self.allocation(watched))
-        new = ec2.allocate_address(Domain="vpc")
-        tag(ec2, new["AllocationId"], CLUSTER_TAG, watched.cluster.id)
+        untag(ec2, self.allocation_id(watched))
+        new_address = ec2.allocate_address(Domain="vpc")
+        tag(ec2, new_address["AllocationId"], CLUSTER_TAG, watched.cluster.id)
         watched.look(7_200)
-        assert f"but tagged on {new['PublicIp']}" in watched.problems
+        assert f"but tagged on {new_address['PublicIp']}" in watched.problems
 
-    def test_that_is_tagged_for_another_cluster_leaves_this_one_at_risk_while_its_nodes_report(
+    def test_retagging_for_another_cluster_puts_cluster_at_risk_while_its_nodes_report(
         self,
         aws: EmbeddedAws,
         ec2: Any,
@@ -228,9 +232,9 @@ class TestAnAddress:
         monkeypatch: pytest.MonkeyPatch,
     ) -> None:
         watched.look(1)
-        tag(ec2, self.allocation(watched), CLUSTER_TAG, "another")
-        everything = Ec2(watched.local.ec2).scan_tags()
-        monkeypatch.setattr(watched.watch.ec2, "scan_tags", lambda: everything)
+        tag(ec2, self.allocation_id(watched), CLUSTER_TAG, "another")
+        full_scan = Ec2(watched.local.ec2).scan_tags()
+        monkeypatch.setattr(watched.watch.ec2, "scan_tags", lambda: full_scan)
         watched.look(1)
         assert watched.cluster.snapshot.addresses == {}
         assert "was removed: it is tagged for another cluster" in str(watched.local.told)
@@ -239,19 +243,19 @@ class TestAnAddress:
         watched.local.hear(watched.cluster.claims("n2"))
         assert watched.cluster.moves(since) == []
         watched.look(1)
-        fact = f"{watched.cluster.id} is at risk: the cluster has no floating IP."
-        assert local.query("doctor", watched.cluster)["message"].startswith(fact)
+        expected = f"{watched.cluster.id} is at risk: the cluster has no floating IP."
+        assert local.query("doctor", watched.cluster)["message"].startswith(expected)
         watched.look(120)
         assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (
-            "while its nodes report"
+            "the cluster must stay listed while its nodes report"
         )
         watched.look(3_600)
-        said = [each.detail for each in watched.heard.said]
-        told = [each["message"] for each in said if each["cluster_id"] == watched.cluster.id]
-        assert told == [fact, f"Resolved: {fact}"]
+        details = [item.detail for item in watched.heard.said]
+        messages = [item["message"] for item in details if item["cluster_id"] == watched.cluster.id]
+        assert messages == [expected, f"Resolved: {expected}"]
         assert watched.cluster.id not in watched.watch.fleet_store.list_cluster_ids()
 
-    def test_whose_tags_are_a_double_is_told_and_left_alone(
+    def test_address_with_duplicate_tags_is_reported_and_not_registered(
         self, aws: EmbeddedAws, ec2: Any, watched: Watched
     ) -> None:
         before = watched.cluster.snapshot.addresses
@@ -263,10 +267,10 @@ class TestAnAddress:
             watched.look(1)
         assert watched.cluster.snapshot.addresses == before
         assert "have the same eip-arbiter:resource" in watched.problems
-        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"]
+        assert [notification.detail["kind"] for notification in watched.heard.said] == ["tags"]
         aws.client("ec2", "lab").release_address(AllocationId=second["AllocationId"])
 
-    def test_that_was_tagged_since_is_taken_in(self, ec2: Any, watched: Watched) -> None:
+    def test_newly_tagged_address_is_registered(self, ec2: Any, watched: Watched) -> None:
         second = ec2.allocate_address(Domain="vpc")["AllocationId"]
         for name, value in ((RESOURCE_TAG, "vip"), (PRIVATE_IP_INDEX_TAG, "1")):
             tag(ec2, second, name, value)
@@ -275,14 +279,14 @@ class TestAnAddress:
         assert set(watched.cluster.snapshot.addresses) == {"eip", "vip"}
 
 
-def test_instances_are_read_page_by_page(
+def test_describe_tagged_nodes_reads_all_pages(
     watched: Watched, new_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("eip_arbiter.aws.ec2.INSTANCES_PER_PAGE", 5)
     others = [new_cluster() for _ in range(3)]
     watched.local.forget()
-    found = Ec2(watched.local.ec2).describe_tagged_nodes()
+    nodes = Ec2(watched.local.ec2).describe_tagged_nodes()
     assert watched.local.calls.made.count("DescribeInstances") > 1
     for cluster in (watched.cluster, *others):
         for name in ("n1", "n2"):
-            assert found[cluster.instance(name)][0] == cluster.id
+            assert nodes[cluster.instance(name)][0] == cluster.id

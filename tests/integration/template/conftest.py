@@ -1,4 +1,4 @@
-"""The template as AWS would get it: translated, with its parameters' defaults."""
+"""Fixtures for the template after the SAM transform, with default parameter values."""
 
 from __future__ import annotations
 
@@ -24,6 +24,6 @@ def translation(template_file: Path) -> Translation:
 
 @pytest.fixture(scope="session")
 def resources(translation: Translation) -> dict[str, Any]:
-    """The translated resources by their logical ids."""
+    """Return the translated resources, keyed by logical ID."""
     found: dict[str, Any] = translation.template["Resources"]
     return found

@@ -1,4 +1,4 @@
-"""The template's alarms: what they watch, what they tell people, and what they cost."""
+"""Tests for the metrics, descriptions and cost of the template's CloudWatch alarms."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from integration.template.translated import ROOT, SECTIONS, properties
 
 from acceptance.plan import MADE
 
-LEVELS = {"Unchecked"}
-"""Of the metrics that the reconciler writes each minute, those with an alarm."""
+GAUGES = {"Unchecked"}
+"""The metrics that the reconciler emits every minute and that have an alarm."""
 
 
-def written(capsys: pytest.CaptureFixture[str], metric: str) -> list[dict[str, Any]]:
-    """The embedded metrics that the shipped telemetry writes at once."""
+def emitted_metrics(capsys: pytest.CaptureFixture[str], metric: str) -> list[dict[str, Any]]:
+    """Return the embedded metric records that the shipped telemetry emits immediately."""
     telemetry = PowertoolsTelemetry("the-stack")
-    if metric in LEVELS:
+    if metric in GAUGES:
         telemetry.gauges({metric: 1})
     elif metric == "RejectedReports":
         telemetry.rejected("stale", "said")
@@ -43,35 +43,35 @@ AWS_METRICS = {
     ("AWS/Events", "FailedInvocations"),
     ("AWS/SQS", "NumberOfMessagesSent"),
 }
-"""Those that alarms watch and that AWS writes by itself."""
+"""The metrics that have an alarm and that AWS itself emits."""
 
 
-def watched(alarm: dict[str, Any]) -> list[dict[str, Any]]:
-    """The metrics of an alarm, each with namespace, name and dimensions."""
+def alarm_metrics(alarm: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the metrics of an alarm, each with its namespace, name and dimensions."""
     parts = [m["MetricStat"]["Metric"] for m in alarm.get("Metrics", []) if "MetricStat" in m]
     return parts or [alarm]
 
 
-def is_of_aws(alarm: dict[str, Any]) -> bool:
-    return {(str(m["Namespace"]), m["MetricName"]) for m in watched(alarm)} <= AWS_METRICS
+def uses_aws_metrics(alarm: dict[str, Any]) -> bool:
+    return {(str(m["Namespace"]), m["MetricName"]) for m in alarm_metrics(alarm)} <= AWS_METRICS
 
 
-def own_alarms(resources: dict[str, Any]) -> list[dict[str, Any]]:
-    """The alarms on metrics that the functions write."""
-    return [a for a in alarms(resources) if not is_of_aws(a)]
+def custom_alarms(resources: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the alarms on metrics that the Lambda functions emit."""
+    return [a for a in alarms(resources) if not uses_aws_metrics(a)]
 
 
-def test_every_alarm_watches_a_metric_that_is_written(
+def test_each_custom_alarm_uses_metric_that_functions_emit(
     resources: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    found = own_alarms(resources)
-    assert {alarm["MetricName"] for alarm in found} == ALARM_METRICS | LEVELS | {"RejectedReports"}
-    for alarm in found:
+    custom = custom_alarms(resources)
+    assert {alarm["MetricName"] for alarm in custom} == ALARM_METRICS | GAUGES | {"RejectedReports"}
+    for alarm in custom:
         namespace = alarm["Namespace"]["Fn::Sub"].replace("${AWS::StackName}", "the-stack")
         names = [dimension["Name"] for dimension in alarm["Dimensions"]]
         matching = [
             metric
-            for metric in written(capsys, alarm["MetricName"])
+            for metric in emitted_metrics(capsys, alarm["MetricName"])
             for directive in metric["_aws"]["CloudWatchMetrics"]
             if directive["Namespace"] == namespace
             and directive["Dimensions"] == [names]
@@ -79,59 +79,63 @@ def test_every_alarm_watches_a_metric_that_is_written(
         ]
         assert alarm["Dimensions"] == [{"Name": "Stack", "Value": {"Ref": "AWS::StackName"}}]
         assert len(matching) == 1
-        # No data is calm for a metric that is written on events only. Of a level it means that the
-        # check does not run.
-        missing = "breaching" if alarm["MetricName"] in LEVELS else "notBreaching"
+        # Missing data is normal for a metric that is emitted only when an event occurs. For a
+        # gauge, missing data means that the reconciler is not running.
+        missing = "breaching" if alarm["MetricName"] in GAUGES else "notBreaching"
         assert alarm["TreatMissingData"] == missing
 
 
-def test_every_alarm_tells_people_what_to_type_and_where_to_read_on(
+def test_each_alarm_notifies_topic_with_command_dashboard_and_runbook_section(
     resources: dict[str, Any],
 ) -> None:
     for alarm in alarms(resources):
         assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "AlertTopic"}]
         text, _ = alarm["AlarmDescription"]["Fn::Sub"]
-        said, typed, clusters, runbook = re.split(r" (?:Run|Clusters|Runbook): ", text)
-        assert len(said.split()) >= 20
-        assert typed.startswith(("aws ", "eip-arbiter "))
-        assert clusters.endswith("#dashboards:name=${CloudWatchDashboard}")
+        explanation, command, dashboard_url, runbook = re.split(
+            r" (?:Run|Clusters|Runbook): ", text
+        )
+        assert len(explanation.split()) >= 20
+        assert command.startswith(("aws ", "eip-arbiter "))
+        assert dashboard_url.endswith("#dashboards:name=${CloudWatchDashboard}")
         assert runbook.removeprefix("${Runbook}") in SECTIONS
         assert alarm["ComparisonOperator"] == "GreaterThanThreshold"
         assert alarm["Threshold"] == 0
 
 
-def test_an_alarm_on_awss_own_metric_is_about_a_resource_of_the_stack(
+def test_alarm_on_aws_metric_refers_to_resource_of_stack(
     resources: dict[str, Any],
 ) -> None:
-    others = [a for a in alarms(resources) if is_of_aws(a)]
-    assert len(others) == 4
-    kind = {
+    aws_alarms = [a for a in alarms(resources) if uses_aws_metrics(a)]
+    assert len(aws_alarms) == 4
+    resource_types = {
         "AWS/Lambda": "AWS::Lambda::Function",
         "AWS/SQS": "AWS::SQS::Queue",
         "AWS/Events": "AWS::Events::Rule",
     }
-    for metric in (metric for alarm in others for metric in watched(alarm)):
+    for metric in (metric for alarm in aws_alarms for metric in alarm_metrics(alarm)):
         *bus, (_, value) = [(d["Name"], d["Value"]) for d in metric["Dimensions"]]
-        rule = "Fn::Select" in value
-        # The name of a rule on a bus of its own is the end of its ARN.
+        uses_arn_suffix = "Fn::Select" in value
+        # For a rule on a custom bus, the name is taken from the end of the rule's ARN.
         target = re.findall(r"'(?:Ref|Fn::GetAtt)': \[?'(\w+)", str(value))[0]
-        assert resources[target]["Type"] == kind[metric["Namespace"]]
+        assert resources[target]["Type"] == resource_types[metric["Namespace"]]
         on_bus = "EventBusName" in resources[target]["Properties"]
         assert bus == ([("EventBusName", {"Ref": "Bus"})] if on_bus else [])
-        assert rule == on_bus
+        assert uses_arn_suffix == on_bus
 
 
-def test_what_nobody_would_else_see_has_an_alarm(resources: dict[str, Any]) -> None:
-    seen = {
+def test_otherwise_invisible_failures_have_alarms(resources: dict[str, Any]) -> None:
+    monitored = {
         (metric["MetricName"], str(metric["Dimensions"]))
         for alarm in alarms(resources)
-        for metric in watched(alarm)
+        for metric in alarm_metrics(alarm)
     }
-    names = [name for name, _ in seen]
+    names = [name for name, _ in monitored]
     rules = [r for r in resources.values() if r["Type"] == "AWS::Events::Rule"]
-    # The schedule's is ReconcilerAlarm, which takes no data for trouble.
+    # ReconcilerAlarm covers the schedule rule, because that alarm treats missing data as breaching.
     assert names.count("FailedInvocations") == len(rules) - 1
-    assert names.count("AsyncEventsDropped") == 2, "of each function that events come to"
+    assert names.count("AsyncEventsDropped") == 2, (
+        "expected one for each function that receives events"
+    )
     assert {"Throttles", "RejectedReports"} <= set(names)
 
 
@@ -145,51 +149,54 @@ def functions_with_a_destination(resources: dict[str, Any]) -> set[str]:
 
 
 @pytest.mark.parametrize("metric", ["AsyncEventsDropped", "DestinationDeliveryFailures"])
-def test_each_function_with_a_destination_is_watched_for_what_does_not_come_there(
+def test_each_function_with_destination_has_alarm_for_undelivered_events(
     resources: dict[str, Any], metric: str
 ) -> None:
-    found = {
+    monitored = {
         part["Dimensions"][0]["Value"]["Ref"]
         for alarm in alarms(resources)
-        for part in watched(alarm)
+        for part in alarm_metrics(alarm)
         if part["MetricName"] == metric
     }
-    assert found == functions_with_a_destination(resources) != set()
+    assert monitored == functions_with_a_destination(resources) != set()
 
 
-def test_the_alarm_on_dropped_events_names_first_what_drops_most(
+def test_dropped_events_alarm_names_most_common_cause_first(
     resources: dict[str, Any],
 ) -> None:
-    """Lambda counts an event whose last attempt failed: without retries, each error is one."""
+    """Lambda drops an event whose last attempt failed, so without retries every error is a drop."""
     assert properties(resources, "ArbitrationEventInvokeConfig")["MaximumRetryAttempts"] == 0
     text, _ = properties(resources, "EventsDroppedAlarm")["AlarmDescription"]["Fn::Sub"]
     first, second, *_ = text.split(". ")
     assert "fail" in first
     assert "ArbitrationErrorsAlarm" in second
-    told = (ROOT / "docs/runbook.md").read_text()
-    (row,) = [line for line in told.splitlines() if line.startswith("| `EventsDroppedAlarm`")]
+    runbook = (ROOT / "docs/runbook.md").read_text()
+    (row,) = [line for line in runbook.splitlines() if line.startswith("| `EventsDroppedAlarm`")]
     assert "fail" in row.split(" | ")[1].split(",")[0]
-    section = told.partition("## An event was dropped\n")[2].partition("\n## ")[0]
+    section = runbook.partition("## An event was dropped\n")[2].partition("\n## ")[0]
     assert section.index("failed") < section.index("too old")
     assert section.index("the-arbitration-function-fails") < section.index("role")
 
 
-def test_what_is_said_of_the_price_counts_each_metric_of_an_alarm(
+def test_documented_cost_counts_each_alarm_metric(
     resources: dict[str, Any],
 ) -> None:
-    """An alarm on a sum is paid for each metric in it."""
-    number = sum(len(watched(alarm)) for alarm in alarms(resources))
-    assert f"| {number} at 0.10 | {number * 0.1:.2f} |" in (ROOT / "docs/cost.md").read_text()
-    made = next(made for made in MADE if "alarms" in made.what)
-    assert made.count == len(alarms(resources))
-    assert made.what == f"alarms, {number} metrics of them"
+    """An alarm on a sum of metrics is billed for each metric in the sum."""
+    metric_count = sum(len(alarm_metrics(alarm)) for alarm in alarms(resources))
+    assert (
+        f"| {metric_count} at 0.10 | {metric_count * 0.1:.2f} |"
+        in (ROOT / "docs/cost.md").read_text()
+    )
+    planned = next(planned for planned in MADE if "alarms" in planned.what)
+    assert planned.count == len(alarms(resources))
+    assert planned.what == f"alarms, {metric_count} metrics of them"
 
 
-def test_an_alarm_sees_a_data_point_that_comes_late(resources: dict[str, Any]) -> None:
+def test_alarms_evaluate_late_data_points(resources: dict[str, Any]) -> None:
     for alarm in alarms(resources):
         needed = alarm.get("DatapointsToAlarm", alarm["EvaluationPeriods"])
         assert alarm["EvaluationPeriods"] >= needed + 2 or needed > 1
-    # CloudWatch counts up to 15 minutes late for a queue that was asleep.
-    letters = properties(resources, "DeadLettersAlarm")
-    assert letters["EvaluationPeriods"] * letters["Period"] >= 2 * 15 * 60
-    assert letters["DatapointsToAlarm"] == 1
+    # CloudWatch metrics are delayed by up to 15 minutes for a queue that was inactive.
+    dead_letters_alarm = properties(resources, "DeadLettersAlarm")
+    assert dead_letters_alarm["EvaluationPeriods"] * dead_letters_alarm["Period"] >= 2 * 15 * 60
+    assert dead_letters_alarm["DatapointsToAlarm"] == 1

@@ -1,4 +1,4 @@
-"""What the template sends to people and shows them: announcements, notices and the dashboard."""
+"""Tests for the notifications and the CloudWatch dashboard of the template."""
 
 from __future__ import annotations
 
@@ -22,54 +22,56 @@ from lab.embedded import patterns
 @pytest.mark.parametrize(
     "path", sorted((EVENTS / "notifications").glob("*.json")), ids=lambda path: path.stem
 )
-def test_no_announcement_goes_to_a_function(resources: dict[str, Any], path: Path) -> None:
+def test_report_rule_does_not_match_notifications(resources: dict[str, Any], path: Path) -> None:
     event = sample(path)
-    # An announcement that came back as a report would be a circle.
+    # A notification that was delivered as a report would create a loop.
     assert not patterns.matches(rule_for(resources, "eip-arbiter.node/")["EventPattern"], event)
 
 
-def test_a_day_of_failures_in_turn_moves_each_time_and_makes_six_notices() -> None:
-    at, notices = address(), []
+def test_day_of_alternating_failures_moves_ip_each_time_and_sends_six_notifications() -> None:
+    current, notifications = address(), []
     for minute in range(1_440):
-        failed, other = (1, 2) if at.holder == N1 else (2, 1)
+        failed, other = (1, 2) if current.holder == N1 else (2, 1)
         now_ms, ago_ms = NOW + 60_000 * minute, -60_000 * minute
         nodes = (
             standing_by(failed, state="failed", ago_ms=ago_ms),
             claiming(other, lost=(), ago_ms=ago_ms),
         )
-        grant = decided(snapshot(*nodes, at=at), now_ms)
+        grant = decided(snapshot(*nodes, at=current), now_ms)
         assert isinstance(grant, Grant)
-        at = apply_change(at, grant, POLICY, now_ms)
-        detail = build_move_notification(snapshot(at=at), at, None, grant.facts.reason).detail
+        current = apply_change(current, grant, POLICY, now_ms)
+        detail = build_move_notification(
+            snapshot(at=current), current, None, grant.facts.reason
+        ).detail
         if not detail.get("quiet"):
-            notices.append(detail["details"])
-    assert len(notices) == 6
-    assert re.findall(r"moved (\d+) times", " ".join(notices)) == ["3", "10", "100", "1000"]
+            notifications.append(detail["details"])
+    assert len(notifications) == 6
+    assert re.findall(r"moved (\d+) times", " ".join(notifications)) == ["3", "10", "100", "1000"]
 
 
-def test_a_notice_leads_to_a_section_of_the_runbook() -> None:
+def test_alerts_link_to_existing_runbook_sections() -> None:
     assert set(RUNBOOK_SECTIONS.values()) <= SECTIONS
 
 
-def test_the_dashboard_searches_for_metrics_that_are_written(
+def test_dashboard_searches_only_for_emitted_metrics(
     resources: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
     body = properties(resources, "CloudWatchDashboard")["DashboardBody"]["Fn::Sub"]
-    searched = re.findall(
+    searches = re.findall(
         r"SEARCH\('\{(.+?),(\w+)\} MetricName=\"(\w+)\"", body.replace('\\"', '"')
     )
-    assert len(searched) == body.count("SEARCH(") >= 4
-    for namespace, dimension, metric in searched:
-        # CloudWatch wants quotes where there is anything but letters and digits, as a hyphen.
+    assert len(searches) == body.count("SEARCH(") >= 4
+    for namespace, dimension, metric in searches:
+        # CloudWatch requires quotes around a name with non-alphanumeric characters, such as "-".
         assert namespace == '"EipArbiter/${AWS::StackName}"'
         telemetry = PowertoolsTelemetry("the-stack")
         if metric == "RejectedReports":
             telemetry.rejected("stale", "said")
         else:
             telemetry.count(metric, "web")
-        found = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+        entries = [json.loads(entry) for entry in capsys.readouterr().out.splitlines()]
         directives = [
-            d for line in found for d in line.get("_aws", {}).get("CloudWatchMetrics", [])
+            d for entry in entries for d in entry.get("_aws", {}).get("CloudWatchMetrics", [])
         ]
         assert [dimension] in [d["Dimensions"][0] for d in directives]
         assert metric in [d["Metrics"][0]["Name"] for d in directives]

@@ -1,4 +1,4 @@
-"""Every deployment that the parameters allow keeps the timing rule; any other one is refused."""
+"""Tests that all allowed parameter values satisfy the timing rule, and that others are rejected."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.intrinsics import TemplateError
 
 ROOT = Path(__file__).parents[3]
-DECLARED: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
-BOUNDED = {
+PARAMETERS: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
+BOUNDS = {
     name: (declaration["MinValue"], declaration["MaxValue"])
-    for name, declaration in DECLARED.items()
+    for name, declaration in PARAMETERS.items()
     if "MinValue" in declaration or "MaxValue" in declaration
 }
 
 
 def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, str]:
-    """A function's environment when the parameters have these values."""
+    """Return a function's environment variables for these parameter values."""
     variables = resources["Arbitration"]["Properties"]["Environment"]["Variables"]
-    defaults = {name: declared.get("Default") for name, declared in DECLARED.items()}
-    known = {
+    defaults = {name: declaration.get("Default") for name, declaration in PARAMETERS.items()}
+    references = {
         **defaults,
         **values,
         "AWS::StackName": "the-stack",
@@ -36,37 +36,37 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
         "AlertTopic": "arn:aws:sns:eu-central-1:123456789012:notices",
     }
     return {
-        name: str(known[value["Ref"]] if isinstance(value, dict) else value)
+        name: str(references[value["Ref"]] if isinstance(value, dict) else value)
         for name, value in variables.items()
     }
 
 
-def test_every_number_that_is_a_time_is_bounded() -> None:
-    times = {name for name in DECLARED if name.endswith("Seconds")}
-    assert times <= BOUNDED.keys()
-    assert "DriftSeconds" in times
+def test_every_duration_parameter_has_bounds() -> None:
+    durations = {name for name in PARAMETERS if name.endswith("Seconds")}
+    assert durations <= BOUNDS.keys()
+    assert "DriftSeconds" in durations
 
 
-def test_every_corner_of_the_allowed_ranges_keeps_the_timing_rule(
+def test_every_combination_of_bounds_satisfies_timing_rule(
     resources: dict[str, Any],
 ) -> None:
-    corners = list(itertools.product(*BOUNDED.values()))
-    assert len(corners) == 2 ** len(BOUNDED)
+    corners = list(itertools.product(*BOUNDS.values()))
+    assert len(corners) == 2 ** len(BOUNDS)
     for corner in corners:
-        values = dict(zip(BOUNDED, corner, strict=True))
+        values = dict(zip(BOUNDS, corner, strict=True))
         settings = read_settings(environment(resources, values))
         assert timing_rule.holds(settings.policy)
         assert settings.policy.drift_grace_ms == values["DriftSeconds"] * 1000
 
 
-def outside() -> list[tuple[str, str]]:
-    below = [(name, str(low - 1)) for name, (low, _) in BOUNDED.items()]
-    above = [(name, str(high + 1)) for name, (_, high) in BOUNDED.items()]
+def invalid_values() -> list[tuple[str, str]]:
+    below = [(name, str(low - 1)) for name, (low, _) in BOUNDS.items()]
+    above = [(name, str(high + 1)) for name, (_, high) in BOUNDS.items()]
     return [*below, *above, ("DriftSeconds", "three"), ("LogRetentionDays", "2")]
 
 
-@pytest.mark.parametrize(("name", "value"), outside(), ids=lambda item: item)
-def test_a_value_outside_is_refused_before_anything_is_made(
+@pytest.mark.parametrize(("name", "value"), invalid_values(), ids=lambda item: item)
+def test_invalid_value_is_rejected_before_any_function_is_created(
     template_file: Path, tmp_path: Path, name: str, value: str
 ) -> None:
     aws = EmbeddedAws(template_file, work_dir=tmp_path, parameters={name: value})
@@ -75,15 +75,15 @@ def test_a_value_outside_is_refused_before_anything_is_made(
     assert aws.functions.by_name == {}
 
 
-def test_all_values_outside_are_named_at_once(template_file: Path, tmp_path: Path) -> None:
-    wrong = {name: str(high + 1) for name, (_, high) in BOUNDED.items()}
-    aws = EmbeddedAws(template_file, work_dir=tmp_path, parameters=wrong)
-    with pytest.raises(TemplateError) as refused:
+def test_error_names_all_out_of_range_parameters(template_file: Path, tmp_path: Path) -> None:
+    too_high = {name: str(high + 1) for name, (_, high) in BOUNDS.items()}
+    aws = EmbeddedAws(template_file, work_dir=tmp_path, parameters=too_high)
+    with pytest.raises(TemplateError) as raised:
         aws.__enter__()
-    for name in wrong:
-        assert f"parameter {name}: " in str(refused.value)
+    for name in too_high:
+        assert f"parameter {name}: " in str(raised.value)
 
 
-def test_a_deployed_function_has_what_its_settings_ask_for(resources: dict[str, Any]) -> None:
+def test_function_environment_provides_required_settings(resources: dict[str, Any]) -> None:
     settings = read_settings(environment(resources, {}))
     assert (settings.table_name, settings.bus_name) == ("the-table", "the-bus")

@@ -1,4 +1,4 @@
-"""Who may do what: each statement of each policy in the translated template."""
+"""Tests for every IAM policy statement in the translated template."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ from eip_contract.envelope import SOURCE_PREFIX, build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 Statement = dict[str, Any]
-OWN_ROLES = {"ArbitrationRole", "ApiRole", "ReconcilerRole", "DashboardRole"}
+FUNCTION_ROLES = {"ArbitrationRole", "ApiRole", "ReconcilerRole", "DashboardRole"}
 GRAPHS = {
     "cloudwatch:GetMetricData",
     "cloudwatch:ListMetrics",
     "logs:GetQueryResults",
     "logs:StopQuery",
 }
-"""What a dashboard's graphs and its table of decisions ask for."""
+"""The actions that the dashboard's graphs and its table of decisions require."""
 DESCRIBE = {"ec2:DescribeAddresses", "ec2:DescribeInstances"}
 MOVE = {"ec2:AssociateAddress", "ec2:DisassociateAddress"}
-LOOK_AT_ROUTES = {"ec2:DescribeRouteTables", "ec2:GetManagedPrefixListEntries"}
+READ_ROUTES = {"ec2:DescribeRouteTables", "ec2:GetManagedPrefixListEntries"}
 CHANGE_ROUTES = {"ec2:ReplaceRoute", "ec2:CreateRoute"}
-"""Both only with overlay addresses, whose tables may be another account's."""
+"""Both sets are granted only for overlay IPs, whose route tables may be in another account."""
 
 
-def listed(value: Any) -> list[Any]:
+def as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
 def documents(resources: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Every policy document with the logical id of what it belongs to."""
+    """Yield every policy document with the logical ID of the resource that contains it."""
     for logical_id, resource in resources.items():
         properties = resource.get("Properties", {})
         if "PolicyDocument" in properties:
@@ -47,21 +47,21 @@ def documents(resources: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]
             yield logical_id, policy["PolicyDocument"]
 
 
-def statements(resources: dict[str, Any], of: str = "") -> list[Statement]:
+def statements(resources: dict[str, Any], owner: str = "") -> list[Statement]:
     return [
         statement
         for logical_id, document in documents(resources)
-        for given in listed(document["Statement"])
-        for statement in (given["Fn::If"][1] if "Fn::If" in given else given,)
-        if of in ("", logical_id)
+        for entry in as_list(document["Statement"])
+        for statement in (entry["Fn::If"][1] if "Fn::If" in entry else entry,)
+        if owner in ("", logical_id)
     ]
 
 
-def actions(found: list[Statement]) -> set[str]:
-    return {action for statement in found for action in listed(statement["Action"])}
+def actions(policy_statements: list[Statement]) -> set[str]:
+    return {action for statement in policy_statements for action in as_list(statement["Action"])}
 
 
-def test_every_policy_is_read_here(resources: dict[str, Any]) -> None:
+def test_template_has_only_expected_policies_and_roles(resources: dict[str, Any]) -> None:
     owners = {logical_id for logical_id, _ in documents(resources)}
     assert owners == {
         "ArbitrationRole",
@@ -74,144 +74,154 @@ def test_every_policy_is_read_here(resources: dict[str, Any]) -> None:
         "AlertTopicPolicy",
     }
     roles = {i for i, r in resources.items() if r["Type"] == "AWS::IAM::Role"}
-    assert roles == OWN_ROLES, "SAM made no role of its own"
+    assert roles == FUNCTION_ROLES, "SAM must not generate a role"
     for role in roles:
         assert "ManagedPolicyArns" not in resources[role]["Properties"]
 
 
-def test_every_function_has_a_role_of_its_own(resources: dict[str, Any]) -> None:
+def test_functions_have_separate_roles_except_for_shared_arbitration_role(
+    resources: dict[str, Any],
+) -> None:
     functions = [r for r in resources.values() if r["Type"] == "AWS::Lambda::Function"]
     roles = [function["Properties"]["Role"]["Fn::GetAtt"][0] for function in functions]
-    # ArbitrationUrgent has the code of Arbitration, makes the same calls and needs the same rights.
-    assert sorted(roles) == sorted([*OWN_ROLES, "ArbitrationRole"])
+    # ArbitrationUrgent runs the same code as Arbitration, so it needs the same permissions.
+    assert sorted(roles) == sorted([*FUNCTION_ROLES, "ArbitrationRole"])
 
 
-def test_no_action_is_a_wildcard_and_nothing_is_but_allowed(resources: dict[str, Any]) -> None:
+def test_statements_only_allow_and_use_no_wildcard_actions_or_negation(
+    resources: dict[str, Any],
+) -> None:
     for statement in statements(resources):
         assert statement["Effect"] == "Allow"
-        assert not any("*" in action for action in listed(statement["Action"]))
+        assert not any("*" in action for action in as_list(statement["Action"]))
         assert "NotAction" not in statement
         assert "NotResource" not in statement
 
 
-def test_only_what_knows_no_resource_is_for_any_resource(resources: dict[str, Any]) -> None:
-    anywhere = [s for s in statements(resources) if "*" in listed(s.get("Resource", []))]
-    assert actions(anywhere) == DESCRIBE | LOOK_AT_ROUTES | GRAPHS
-    of_people = actions(statements(resources, "OperatorPolicy"))
-    assert actions(statements(resources)) - of_people >= DESCRIBE
-    assert of_people >= GRAPHS
+def test_wildcard_resource_is_used_only_for_actions_without_resource_permissions(
+    resources: dict[str, Any],
+) -> None:
+    wildcard_statements = [
+        s for s in statements(resources) if "*" in as_list(s.get("Resource", []))
+    ]
+    assert actions(wildcard_statements) == DESCRIBE | READ_ROUTES | GRAPHS
+    operator_actions = actions(statements(resources, "OperatorPolicy"))
+    assert actions(statements(resources)) - operator_actions >= DESCRIBE
+    assert operator_actions >= GRAPHS
     for statement in statements(resources):
-        elsewhere = DESCRIBE | MOVE | LOOK_AT_ROUTES | CHANGE_ROUTES | GRAPHS
-        if not actions([statement]) & elsewhere:
-            for resource in listed(statement["Resource"]):
+        external_actions = DESCRIBE | MOVE | READ_ROUTES | CHANGE_ROUTES | GRAPHS
+        if not actions([statement]) & external_actions:
+            for resource in as_list(statement["Resource"]):
                 names = (":dashboard/${CloudWatchDashboard}", ":event-bus/${AWS::StackName}")
                 is_named = str(resource.get("Fn::Sub", "")).endswith(names)
-                own = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_named
-                assert own, "the stack's own resources"
+                is_in_stack = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_named
+                assert is_in_stack, "the statement must be limited to the stack's resources"
 
 
 @pytest.mark.parametrize("role", ["ArbitrationRole", "ApiRole", "ReconcilerRole"])
-def test_addresses_are_moved_only_where_everything_is_tagged(
+def test_moving_address_requires_tags_on_all_resources(
     resources: dict[str, Any], role: str
 ) -> None:
-    (moving,) = [s for s in statements(resources, role) if actions([s]) & MOVE]
-    assert actions([moving]) == MOVE
-    assert moving["Condition"] == {
+    (move_statement,) = [s for s in statements(resources, role) if actions([s]) & MOVE]
+    assert actions([move_statement]) == MOVE
+    assert move_statement["Condition"] == {
         "Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"},
         "StringEqualsIfExists": {"aws:ResourceTag/eip-arbiter:stack": {"Ref": "AWS::StackName"}},
     }
-    kinds = [resource["Fn::Sub"].rpartition(":")[2] for resource in moving["Resource"]]
-    assert kinds == ["elastic-ip/*", "instance/*", "network-interface/*"]
-    for resource in moving["Resource"]:
+    resource_types = [
+        resource["Fn::Sub"].rpartition(":")[2] for resource in move_statement["Resource"]
+    ]
+    assert resource_types == ["elastic-ip/*", "instance/*", "network-interface/*"]
+    for resource in move_statement["Resource"]:
         assert "${AWS::Region}:${AWS::AccountId}" in resource["Fn::Sub"]
 
 
-def test_functions_may_do_what_they_do_and_nothing_else(resources: dict[str, Any]) -> None:
+def test_function_roles_allow_exactly_the_required_actions(resources: dict[str, Any]) -> None:
     logs = {"logs:CreateLogStream", "logs:PutLogEvents"}
     table = {"dynamodb:GetItem", "dynamodb:PutItem", "dynamodb:UpdateItem"}
-    routes = LOOK_AT_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
+    routes = READ_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
     common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents", "sns:Publish"}
-    # An operator's verb registers nobody, so it describes no instance.
-    looking, many = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
-    assert actions(statements(resources, "ApiRole")) == looking | many | {"dynamodb:Query"}
-    assert actions(statements(resources, "ReconcilerRole")) == common | many
+    # An operator's command never registers a node, so the API does not describe instances.
+    api_actions, batch_read = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
+    assert actions(statements(resources, "ApiRole")) == api_actions | batch_read | {
+        "dynamodb:Query"
+    }
+    assert actions(statements(resources, "ReconcilerRole")) == common | batch_read
     assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
-    # It shows what there is, and in which zones.
-    assert actions(statements(resources, "DashboardRole")) == logs | many | {
+    # The dashboard only reads the state and the Availability Zones of the nodes.
+    assert actions(statements(resources, "DashboardRole")) == logs | batch_read | {
         "dynamodb:GetItem",
         "dynamodb:Query",
         "ec2:DescribeInstances",
     }
 
 
-def test_a_dry_run_of_the_watch_answers_for_the_arbiters_moves(resources: dict[str, Any]) -> None:
-    moving = [
+def test_reconciler_dry_run_has_same_permissions_as_real_move(resources: dict[str, Any]) -> None:
+    move_statements = [
         [s for s in statements(resources, role) if actions([s]) & MOVE]
         for role in ("ArbitrationRole", "ReconcilerRole")
     ]
-    assert moving[0] == moving[1] != []
+    assert move_statements[0] == move_statements[1] != []
 
 
-MOVES = {ADDRESS_MOVED}
+MOVE_EVENTS = {ADDRESS_MOVED}
 
 
 @pytest.mark.parametrize(
-    ("role", "kinds"),
+    ("role", "detail_types"),
     [
-        ("ArbitrationRole", MOVES),
-        ("ApiRole", MOVES),
-        ("ReconcilerRole", MOVES | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
+        ("ArbitrationRole", MOVE_EVENTS),
+        ("ApiRole", MOVE_EVENTS),
+        ("ReconcilerRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
     ],
 )
-def test_the_arbiter_announces_under_its_own_name_only(
-    resources: dict[str, Any], role: str, kinds: set[str]
+def test_functions_publish_only_their_own_events_and_only_to_alert_topic(
+    resources: dict[str, Any], role: str, detail_types: set[str]
 ) -> None:
-    (announce,) = [s for s in statements(resources, role) if s["Action"] == "events:PutEvents"]
-    assert announce["Resource"]["Fn::Sub"].endswith(":event-bus/${AWS::StackName}")
-    equal = announce["Condition"]["ForAllValues:StringEquals"]
-    assert equal["events:source"] == SOURCE
-    assert set(listed(equal["events:detail-type"])) == kinds
-    assert announce["Condition"]["Null"] == dict.fromkeys(equal, "false")
-    (mail,) = [s for s in statements(resources, role) if s["Action"] == "sns:Publish"]
-    assert mail["Resource"] == {"Ref": "AlertTopic"}
+    (put_events,) = [s for s in statements(resources, role) if s["Action"] == "events:PutEvents"]
+    assert put_events["Resource"]["Fn::Sub"].endswith(":event-bus/${AWS::StackName}")
+    required_values = put_events["Condition"]["ForAllValues:StringEquals"]
+    assert required_values["events:source"] == SOURCE
+    assert set(as_list(required_values["events:detail-type"])) == detail_types
+    assert put_events["Condition"]["Null"] == dict.fromkeys(required_values, "false")
+    (publish,) = [s for s in statements(resources, role) if s["Action"] == "sns:Publish"]
+    assert publish["Resource"] == {"Ref": "AlertTopic"}
 
 
 class TestNodePolicy:
-    def test_a_node_may_report_and_read_the_table_and_nothing_else(
-        self, resources: dict[str, Any]
-    ) -> None:
-        found = statements(resources, "NodePolicy")
-        assert [(s["Action"], s["Resource"]) for s in found] == [
+    def test_node_may_only_report_and_read_table(self, resources: dict[str, Any]) -> None:
+        node_statements = statements(resources, "NodePolicy")
+        assert [(s["Action"], s["Resource"]) for s in node_statements] == [
             ("events:PutEvents", {"Fn::GetAtt": ["Bus", "Arn"]}),
             ("dynamodb:GetItem", {"Fn::GetAtt": ["Table", "Arn"]}),
             ("lambda:InvokeFunctionUrl", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
             ("lambda:InvokeFunction", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
         ]
 
-    def test_a_node_calls_the_function_by_its_url_only_and_as_an_instance(
+    def test_node_may_invoke_function_only_via_url_and_as_instance(
         self, resources: dict[str, Any]
     ) -> None:
         by_url, invoke = statements(resources, "NodePolicy")[2:]
         for statement in (by_url, invoke):
             assert statement["Condition"]["Null"] == {"ec2:SourceInstanceARN": "false"}
-        # An API call's payload is the caller's own, identity included.
+        # In a direct Invoke call, the caller controls the whole payload, including the identity.
         assert invoke["Condition"]["Bool"] == {"lambda:InvokedViaFunctionUrl": "true"}
         url = resources["ArbitrationUrl"]["Properties"]
         assert url["AuthType"] == "AWS_IAM"
 
-    def test_a_node_can_speak_only_for_itself(self, resources: dict[str, Any]) -> None:
-        speak = statements(resources, "NodePolicy")[0]
+    def test_node_may_report_only_as_its_own_instance(self, resources: dict[str, Any]) -> None:
+        put_events = statements(resources, "NodePolicy")[0]
         keys = {"events:source", "events:detail-type"}
-        assert speak["Condition"].keys() == {"ForAllValues:StringEquals", "Null"}
-        equal = speak["Condition"]["ForAllValues:StringEquals"]
-        assert equal == {
+        assert put_events["Condition"].keys() == {"ForAllValues:StringEquals", "Null"}
+        required_values = put_events["Condition"]["ForAllValues:StringEquals"]
+        assert required_values == {
             "events:source": f"{SOURCE_PREFIX}${{ec2:SourceInstanceARN}}",
             "events:detail-type": DETAIL_TYPE,
         }
-        # ForAllValues is true of a key that is absent, so each key must also be there.
-        assert speak["Condition"]["Null"] == dict.fromkeys(keys, "false")
+        # ForAllValues is true for a missing key, so the policy must also require each key.
+        assert put_events["Condition"]["Null"] == dict.fromkeys(keys, "false")
 
-    def test_the_source_that_it_allows_is_the_one_that_agents_send(
+    def test_allowed_source_matches_source_that_agents_send(
         self, resources: dict[str, Any]
     ) -> None:
         condition = statements(resources, "NodePolicy")[0]["Condition"]
@@ -224,29 +234,31 @@ class TestNodePolicy:
         )
 
 
-def test_only_eventbridge_of_this_account_may_write_to_the_dead_letter_queue(
+def test_dead_letter_queue_policy_allows_only_eventbridge_rules_of_this_account(
     resources: dict[str, Any],
 ) -> None:
     (statement,) = statements(resources, "DeadLettersPolicy")
     assert statement["Principal"] == {"Service": "events.amazonaws.com"}
     assert statement["Action"] == "sqs:SendMessage"
-    of_account = {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}
+    account_condition = {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}
     rules = "arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:rule/*"
-    of_rules = {"aws:SourceArn": {"Fn::Sub": rules}}
-    assert statement["Condition"] == {"StringEquals": of_account, "ArnLike": of_rules}
+    rule_condition = {"aws:SourceArn": {"Fn::Sub": rules}}
+    assert statement["Condition"] == {"StringEquals": account_condition, "ArnLike": rule_condition}
 
 
-def test_the_topics_policy_admits_only_the_alarms_of_this_account(
+def test_topic_policy_allows_only_cloudwatch_of_this_account(
     resources: dict[str, Any],
 ) -> None:
-    (alarms,) = statements(resources, "AlertTopicPolicy")
-    assert (alarms["Action"], alarms["Resource"]) == ("sns:Publish", {"Ref": "AlertTopic"})
-    assert alarms["Principal"] == {"Service": "cloudwatch.amazonaws.com"}
+    (statement,) = statements(resources, "AlertTopicPolicy")
+    assert (statement["Action"], statement["Resource"]) == ("sns:Publish", {"Ref": "AlertTopic"})
+    assert statement["Principal"] == {"Service": "cloudwatch.amazonaws.com"}
     condition = {"StringEquals": {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}}
-    assert alarms["Condition"] == condition
+    assert statement["Condition"] == condition
 
 
-def test_only_rules_may_invoke_a_function_each_its_own_target(resources: dict[str, Any]) -> None:
+def test_lambda_permissions_allow_each_rule_to_invoke_only_its_target(
+    resources: dict[str, Any],
+) -> None:
     permissions = [
         r["Properties"] for r in resources.values() if r["Type"] == "AWS::Lambda::Permission"
     ]

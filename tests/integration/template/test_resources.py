@@ -1,4 +1,4 @@
-"""What the translated template makes of the table, the functions and the rules."""
+"""Tests for the table, the functions and the rules in the translated template."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from lab.embedded import patterns
 FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard")
 
 
-def test_the_table_keeps_its_data_and_costs_what_is_used(resources: dict[str, Any]) -> None:
+def test_table_is_protected_from_data_loss_and_billed_on_demand(resources: dict[str, Any]) -> None:
     table = properties(resources, "Table")
     assert table["BillingMode"] == "PAY_PER_REQUEST"
     assert table["DeletionProtectionEnabled"] is True
@@ -30,7 +30,7 @@ def test_the_table_keeps_its_data_and_costs_what_is_used(resources: dict[str, An
 
 @pytest.mark.parametrize("logical_id", FUNCTIONS)
 class TestFunctions:
-    def test_runs_on_arm64_and_python_3_13(
+    def test_function_and_layers_use_arm64_and_python_3_13(
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         function = properties(resources, logical_id)
@@ -42,7 +42,7 @@ class TestFunctions:
             assert layer["Properties"]["CompatibleArchitectures"] == ["arm64"]
             assert layer["Properties"]["CompatibleRuntimes"] == ["python3.13"]
 
-    def test_logs_json_without_lambdas_own_lines(
+    def test_function_logs_json_without_lambda_platform_entries(
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         logging = properties(resources, logical_id)["LoggingConfig"]
@@ -51,24 +51,26 @@ class TestFunctions:
         group = properties(resources, logging["LogGroup"]["Ref"])
         assert group["RetentionInDays"] == {"Ref": "LogRetentionDays"}
 
-    def test_knows_the_timeout_of_what_moves_for_a_report_or_an_order(
+    def test_function_timeout_is_consistent_with_policy_and_schedule(
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         function = properties(resources, logical_id)
-        known_seconds = Policy().function_timeout_ms / 1000
+        policy_timeout_seconds = Policy().function_timeout_ms / 1000
         if logical_id == "Reconciler":
-            assert function["Timeout"] < 60, "one look ends before the next one begins"
+            assert function["Timeout"] < 60, "a run must end before the next run starts"
         elif logical_id == "Api":
-            assert function["Timeout"] > MAX_WAIT_SECONDS + known_seconds
+            assert function["Timeout"] > MAX_WAIT_SECONDS + policy_timeout_seconds
         else:
-            assert function["Timeout"] == known_seconds
+            assert function["Timeout"] == policy_timeout_seconds
 
 
-LAMBDAS_WAITS_SECONDS = 60 + 120
-"""Before the first and the second retry of an asynchronous invocation that failed."""
+LAMBDA_RETRY_DELAYS_SECONDS = 60 + 120
+"""Lambda's delays before the first and second retry of a failed asynchronous invocation."""
 
 
-def test_an_old_event_is_not_worth_a_retry(resources: dict[str, Any]) -> None:
+def test_reports_and_scheduled_runs_expire_after_a_minute_without_retries(
+    resources: dict[str, Any],
+) -> None:
     configs = {
         resource["Properties"]["FunctionName"]["Ref"]: resource["Properties"]
         for resource in resources.values()
@@ -78,24 +80,24 @@ def test_an_old_event_is_not_worth_a_retry(resources: dict[str, Any]) -> None:
     for name in ("Arbitration", "Reconciler"):
         config = configs[name]
         assert (config["MaximumEventAgeInSeconds"], config["MaximumRetryAttempts"]) == (60, 0)
-    # What the reconciler missed, it sees a minute later.
+    # The reconciler needs no failure destination, because it runs again a minute later.
     assert configs["Reconciler"]["DestinationConfig"] == {}
     for name in ("Arbitration", "ArbitrationUrgent"):
         destination = configs[name]["DestinationConfig"]["OnFailure"]["Destination"]
         assert destination == {"Fn::GetAtt": ["DeadLetters", "Arn"]}
 
 
-def test_ec2s_word_lives_as_long_as_its_retries(resources: dict[str, Any]) -> None:
+def test_ec2_event_does_not_expire_before_its_retries_end(resources: dict[str, Any]) -> None:
     config = properties(resources, "ArbitrationUrgentEventInvokeConfig")
     timeout = properties(resources, "ArbitrationUrgent")["Timeout"]
     assert config["MaximumRetryAttempts"] == 2
-    assert config["MaximumEventAgeInSeconds"] > LAMBDAS_WAITS_SECONDS + 3 * timeout
+    assert config["MaximumEventAgeInSeconds"] > LAMBDA_RETRY_DELAYS_SECONDS + 3 * timeout
 
 
 @pytest.mark.parametrize(
     ("source", "function"), [("eip-arbiter.node/", "Arbitration"), ("aws.ec2", "ArbitrationUrgent")]
 )
-def test_every_rule_has_its_function_for_target_and_the_dead_letter_queue(
+def test_each_rule_targets_its_function_and_has_dead_letter_queue(
     resources: dict[str, Any], source: str, function: str
 ) -> None:
     (target,) = rule_for(resources, source)["Targets"]
@@ -104,7 +106,7 @@ def test_every_rule_has_its_function_for_target_and_the_dead_letter_queue(
     assert 60 <= target["RetryPolicy"]["MaximumEventAgeInSeconds"] <= 300
 
 
-def test_reports_come_over_the_stacks_bus_and_ec2s_events_over_the_default_one(
+def test_reports_use_stack_bus_and_ec2_events_use_default_bus(
     resources: dict[str, Any],
 ) -> None:
     assert rule_for(resources, "eip-arbiter.node/")["EventBusName"] == {"Ref": "Bus"}
@@ -114,12 +116,12 @@ def test_reports_come_over_the_stacks_bus_and_ec2s_events_over_the_default_one(
 @pytest.mark.parametrize(
     "path", sorted((EVENTS / "accepted").glob("*.json")), ids=lambda path: path.stem
 )
-def test_the_rule_takes_every_accepted_sample(resources: dict[str, Any], path: Path) -> None:
+def test_report_rule_matches_every_accepted_sample(resources: dict[str, Any], path: Path) -> None:
     pattern = rule_for(resources, "eip-arbiter.node/")["EventPattern"]
     assert patterns.matches(pattern, sample(path))
 
 
-def test_the_rule_takes_what_agents_send_and_nothing_else(resources: dict[str, Any]) -> None:
+def test_report_rule_matches_only_events_from_agents(resources: dict[str, Any]) -> None:
     pattern = rule_for(resources, "eip-arbiter.node/")["EventPattern"]
     source = build_event_source("aws", "eu-central-1", "123456789012", "i-0aaaaaaaaaaaaaaa1")
     event = {"source": source, "detail-type": DETAIL_TYPE}
@@ -131,7 +133,7 @@ def test_the_rule_takes_what_agents_send_and_nothing_else(resources: dict[str, A
 
 
 @pytest.mark.parametrize(
-    ("state", "taken"),
+    ("state", "expected"),
     [
         ("pending", False),
         ("running", False),
@@ -141,10 +143,10 @@ def test_the_rule_takes_what_agents_send_and_nothing_else(resources: dict[str, A
         ("terminated", True),
     ],
 )
-def test_the_rule_takes_instances_that_go_only(
-    resources: dict[str, Any], state: str, taken: bool
+def test_ec2_rule_matches_only_stop_and_terminate_states(
+    resources: dict[str, Any], state: str, expected: bool
 ) -> None:
     pattern = rule_for(resources, "aws.ec2")["EventPattern"]
     event = sample(EVENTS / "ec2-instance-stopping.json")
     event["detail"]["state"] = state
-    assert patterns.matches(pattern, event) is taken
+    assert patterns.matches(pattern, event) is expected

@@ -1,4 +1,4 @@
-"""Who may change routes: the functions that move addresses, where a table is tagged for it."""
+"""Tests that only the functions that move IPs may change routes, and only in tagged tables."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from lab.embedded.intrinsics import NO_VALUE, Resolver
 from lab.embedded.translate import Translation, translate
 
 ROOT = Path(__file__).parents[3]
-CHANGES = ("ec2:ReplaceRoute", "ec2:CreateRoute")
+CHANGE_ACTIONS = ("ec2:ReplaceRoute", "ec2:CreateRoute")
 TABLE = f"arn:aws:ec2:eu-central-1:{ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
-MOVING = ("ArbitrationRole", "ApiRole", "ReconcilerRole")
-HERE = {
+MOVER_ROLES = ("ArbitrationRole", "ApiRole", "ReconcilerRole")
+PSEUDO_PARAMETERS = {
     "AWS::Partition": "aws",
     "AWS::Region": "eu-central-1",
     "AWS::AccountId": ACCOUNT,
@@ -41,36 +41,47 @@ def translated(overlay_ips: str) -> Translation:
 
 
 def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
-    """Those of a role, or a managed one, as they are deployed."""
-    made = translated(overlay_ips)
-    named = {name: name for name in made.template["Resources"]}
-    values = {**named, **made.parameters, **HERE, "AWS::StackName": "eip-arbiter"}
+    """Return the deployed policy documents of a role or a managed policy."""
+    translation = translated(overlay_ips)
+    logical_ids = {name: name for name in translation.template["Resources"]}
+    values = {
+        **logical_ids,
+        **translation.parameters,
+        **PSEUDO_PARAMETERS,
+        "AWS::StackName": "eip-arbiter",
+    }
     resolver = Resolver(
         values.__getitem__,
         lambda name, _: f"arn:aws:lambda:eu-central-1:{ACCOUNT}:function:{name}",
         {},
-        made.template["Conditions"],
+        translation.template["Conditions"],
     )
-    properties = made.template["Resources"][owner]["Properties"]
-    found = properties.get("Policies") or [properties]
-    return [resolver.resolve(policy["PolicyDocument"]) for policy in found]
+    properties = translation.template["Resources"][owner]["Properties"]
+    owner_policies = properties.get("Policies") or [properties]
+    return [resolver.resolve(policy["PolicyDocument"]) for policy in owner_policies]
 
 
-def test_the_functions_that_move_addresses_change_tagged_tables_only() -> None:
-    asked = [
+def test_functions_that_move_ips_may_change_only_tagged_route_tables() -> None:
+    requests = [
         (policies(role), Request(action, TABLE, context))
-        for role in MOVING
+        for role in MOVER_ROLES
         for context in (TAGGED, {})
-        for action in CHANGES
+        for action in CHANGE_ACTIONS
     ]
-    answers = [answer == "Allowed" for answer in evaluate(asked)]
-    assert answers == ([True] * 2 + [False] * 2) * len(MOVING)
+    allowed = [decision == "Allowed" for decision in evaluate(requests)]
+    assert allowed == ([True] * 2 + [False] * 2) * len(MOVER_ROLES)
 
 
-def test_nobody_else_does_and_no_stack_without_overlay_ips() -> None:
-    asked = [
+def test_route_changes_are_denied_to_other_principals_and_without_overlay_ips() -> None:
+    policy_sets = [
         *(policies(who) for who in ("DashboardRole", "NodePolicy", "OperatorPolicy")),
-        *(policies(role, "false") for role in MOVING),
+        *(policies(role, "false") for role in MOVER_ROLES),
     ]
-    answers = evaluate([(own, Request(a, TABLE, TAGGED)) for own in asked for a in CHANGES])
-    assert "Allowed" not in answers
+    decisions = evaluate(
+        [
+            (documents, Request(a, TABLE, TAGGED))
+            for documents in policy_sets
+            for a in CHANGE_ACTIONS
+        ]
+    )
+    assert "Allowed" not in decisions

@@ -1,4 +1,4 @@
-"""The role of a shared VPC's owner: who may assume it, and what it may change."""
+"""Tests for the role in a shared VPC's owner account: who may assume it and what it may change."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 from lab.embedded.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[3]
-OWNER, ARBITERS = "444455556666", "111122223333"
+OWNER_ACCOUNT, ARBITER_ACCOUNT = "444455556666", "111122223333"
 VALUES = {
     "AWS::Partition": "aws",
     "AWS::Region": "eu-central-1",
-    "AWS::AccountId": OWNER,
-    "ArbiterAccount": ARBITERS,
+    "AWS::AccountId": OWNER_ACCOUNT,
+    "ArbiterAccount": ARBITER_ACCOUNT,
     "ArbiterStack": "eip-arbiter",
 }
-ROLE = f"arn:aws:iam::{OWNER}:role/eip-arbiter-routes-Role-1ABCDEFGHIJKL"
-ASSUME = {
+ROLE = f"arn:aws:iam::{OWNER_ACCOUNT}:role/eip-arbiter-routes-Role-1ABCDEFGHIJKL"
+ASSUME_POLICY = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Action": "sts:AssumeRole", "Resource": ROLE}],
 }
-TABLE = f"arn:aws:ec2:eu-central-1:{OWNER}:route-table/rtb-0123456789abcdef0"
+TABLE = f"arn:aws:ec2:eu-central-1:{OWNER_ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
 
 
@@ -43,30 +43,37 @@ def role() -> Any:
     return resolver.resolve(template["Resources"]["Role"]["Properties"])
 
 
-def assumed_by(role: Any, account: str, name: str) -> str:
-    """What IAM answers to a role that its own policy allows to assume this one."""
+def evaluate_assume_role(role: Any, account: str, name: str) -> str:
+    """Return IAM's decision for a caller whose own policy allows it to assume the role."""
     principal = f"arn:aws:iam::{account}:role/{name}"
     context = {"aws:PrincipalArn": principal}
     trust = role["AssumeRolePolicyDocument"]
-    return evaluate([([ASSUME], Request("sts:AssumeRole", ROLE, context, principal, trust))])[0]
+    return evaluate(
+        [([ASSUME_POLICY], Request("sts:AssumeRole", ROLE, context, principal, trust))]
+    )[0]
 
 
-def test_the_functions_that_move_addresses_may_assume_it_and_nobody_else(role: Any) -> None:
-    moving = [
+def test_only_functions_that_move_ips_may_assume_role(role: Any) -> None:
+    mover_roles = [
         f"eip-arbiter-{name}Role-1ABCDEFGHIJKL" for name in ("Arbitration", "Api", "Reconciler")
     ]
-    assert [assumed_by(role, ARBITERS, name) for name in moving] == ["Allowed"] * 3
+    assert [evaluate_assume_role(role, ARBITER_ACCOUNT, name) for name in mover_roles] == [
+        "Allowed"
+    ] * 3
     others = ["eip-arbiter-DashboardRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbitrationRole-1"]
-    assert "Allowed" not in [assumed_by(role, ARBITERS, name) for name in others]
-    assert assumed_by(role, "777788889999", moving[0]) != "Allowed"
+    assert "Allowed" not in [evaluate_assume_role(role, ARBITER_ACCOUNT, name) for name in others]
+    assert evaluate_assume_role(role, "777788889999", mover_roles[0]) != "Allowed"
 
 
-def test_so_may_a_role_that_is_named_like_them_which_is_a_documented_limit(role: Any) -> None:
-    assert assumed_by(role, ARBITERS, "eip-arbiter-ArbitrationRole-of-mallory") == "Allowed"
+def test_role_with_matching_name_may_assume_role_as_documented_limitation(role: Any) -> None:
+    assert (
+        evaluate_assume_role(role, ARBITER_ACCOUNT, "eip-arbiter-ArbitrationRole-of-mallory")
+        == "Allowed"
+    )
 
 
-def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> None:
-    own = [policy["PolicyDocument"] for policy in role["Policies"]]
+def test_role_may_only_describe_routes_and_change_them_in_tagged_tables(role: Any) -> None:
+    documents = [policy["PolicyDocument"] for policy in role["Policies"]]
     changes = ("ec2:ReplaceRoute", "ec2:CreateRoute")
     others = (
         "ec2:DeleteRoute",
@@ -82,16 +89,16 @@ def test_it_changes_routes_of_tagged_tables_only_and_describes(role: Any) -> Non
         *(Request(action, TABLE, {}, ROLE) for action in changes),
         *(Request(action, TABLE, TAGGED, ROLE) for action in others),
     ]
-    answers = evaluate([(own, request) for request in (*allowed, *denied)])
-    assert [answer == "Allowed" for answer in answers] == [True] * 3 + [False] * 6
+    decisions = evaluate([(documents, request) for request in (*allowed, *denied)])
+    assert [decision == "Allowed" for decision in decisions] == [True] * 3 + [False] * 6
 
 
-def test_it_may_do_with_routes_what_the_functions_may_in_their_own_account(
+def test_role_allows_same_route_actions_as_arbitration_role(
     role: Any, resources: dict[str, Any]
 ) -> None:
-    """One of the two is used: what suffices here suffices there."""
-    own = resources["ArbitrationRole"]["Properties"]["Policies"]
-    assert actions_on_routes(role["Policies"]) == actions_on_routes(own)
+    """The arbiter uses either role for the same calls, so both need the same route actions."""
+    arbitration_policies = resources["ArbitrationRole"]["Properties"]["Policies"]
+    assert actions_on_routes(role["Policies"]) == actions_on_routes(arbitration_policies)
 
 
 def actions_on_routes(policies: Any) -> set[str]:

@@ -1,4 +1,4 @@
-"""What a stack update may not do: replace the table or the bus, whatever the parameters."""
+"""Tests that no parameter change makes a stack update replace the table or the bus."""
 
 from __future__ import annotations
 
@@ -14,43 +14,47 @@ from cfnlint.schema.manager import (  # type: ignore[import-untyped]
 
 from lab.embedded.translate import Translation, translate
 
-KEPT = ("Table", "Bus", "DeadLetters", "AlertTopic")
-"""Losing the state would forget who holds what; nodes and people know the others by name."""
+IRREPLACEABLE = ("Table", "Bus", "DeadLetters", "AlertTopic")
+"""The table records each address's holder. Nodes and operators refer to the others by name."""
 
 
-def create_only(kind: str) -> set[str]:
-    """The properties whose change means another resource, by CloudFormation's own schema."""
-    schema = PROVIDER_SCHEMA_MANAGER.get_resource_schema("eu-central-1", kind).schema
+def create_only(resource_type: str) -> set[str]:
+    """Return the properties whose change replaces the resource, per CloudFormation's schema."""
+    schema = PROVIDER_SCHEMA_MANAGER.get_resource_schema("eu-central-1", resource_type).schema
     pointers = [*schema["createOnlyProperties"], *schema.get("conditionalCreateOnlyProperties", ())]
     return {pointer.split("/")[2] for pointer in pointers}
 
 
 def depends_on(value: Any, names: set[str]) -> set[str]:
-    """The parameters and conditions that a value of the template refers to."""
+    """Return the parameters and conditions that a template value refers to."""
     text = json.dumps(value)
-    referred = set(re.findall(r'"Ref": "([^"]+)"', text)) | set(re.findall(r"\$\{([^}]+)\}", text))
-    referred |= set(re.findall(r'"(?:Fn::If|Condition)": \[?"([^"]+)"', text))
-    return referred & names
+    references = set(re.findall(r'"Ref": "([^"]+)"', text)) | set(
+        re.findall(r"\$\{([^}]+)\}", text)
+    )
+    references |= set(re.findall(r'"(?:Fn::If|Condition)": \[?"([^"]+)"', text))
+    return references & names
 
 
 def variable_names(translation: Translation) -> set[str]:
     return {*translation.template["Parameters"], *translation.template.get("Conditions", {})}
 
 
-@pytest.mark.parametrize("logical_id", KEPT)
-def test_no_parameter_reaches_what_would_replace_a_resource(
+@pytest.mark.parametrize("logical_id", IRREPLACEABLE)
+def test_no_parameter_affects_property_that_requires_replacement(
     translation: Translation, resources: dict[str, Any], logical_id: str
 ) -> None:
     resource = resources[logical_id]
-    fixed = create_only(resource["Type"])
-    assert fixed
+    immutable = create_only(resource["Type"])
+    assert immutable
     names = variable_names(translation)
-    for name in fixed & resource["Properties"].keys():
+    for name in immutable & resource["Properties"].keys():
         assert depends_on(resource["Properties"][name], names) == set(), name
     assert "Condition" not in resource
 
 
-def test_the_check_sees_a_parameter_where_one_is(translation: Translation) -> None:
+def test_helpers_detect_parameter_references_and_create_only_properties(
+    translation: Translation,
+) -> None:
     names = variable_names(translation)
     assert depends_on({"Fn::Sub": "x-${LogRetentionDays}"}, names) == {"LogRetentionDays"}
     assert depends_on([{"Ref": "NotifyEmail"}], names) == {"NotifyEmail"}
@@ -58,63 +62,67 @@ def test_the_check_sees_a_parameter_where_one_is(translation: Translation) -> No
     assert create_only("AWS::DynamoDB::Table") >= {"TableName", "KeySchema"}
 
 
-def test_the_same_resources_are_made_whatever_the_numbers_are(
+def test_numeric_parameters_do_not_change_set_of_resources(
     translation: Translation, resources: dict[str, Any], template_file: Path
 ) -> None:
-    for name, declared in translation.template["Parameters"].items():
-        for value in {declared.get("MinValue"), declared.get("MaxValue")} - {None}:
+    for name, declaration in translation.template["Parameters"].items():
+        for value in {declaration.get("MinValue"), declaration.get("MaxValue")} - {None}:
             other = translate(template_file, {name: str(value)}).template["Resources"]
             assert other.keys() == resources.keys(), name
 
 
-def test_what_holds_data_outlives_its_stack_and_its_replacement(resources: dict[str, Any]) -> None:
-    stateful = {"AWS::DynamoDB::Table", "AWS::S3::Bucket", "AWS::EFS::FileSystem"}
-    found = {name: r for name, r in resources.items() if r["Type"] in stateful}
-    assert found.keys() == {"Table"}
-    for resource in found.values():
+def test_stateful_resources_are_retained_on_deletion_and_replacement(
+    resources: dict[str, Any],
+) -> None:
+    stateful_types = {"AWS::DynamoDB::Table", "AWS::S3::Bucket", "AWS::EFS::FileSystem"}
+    stateful_resources = {name: r for name, r in resources.items() if r["Type"] in stateful_types}
+    assert stateful_resources.keys() == {"Table"}
+    for resource in stateful_resources.values():
         assert resource["DeletionPolicy"] == resource["UpdateReplacePolicy"] == "Retain"
 
 
-def test_the_policies_that_users_attach_keep_their_descriptions(resources: dict[str, Any]) -> None:
-    """Another word would replace a policy, and the users' roles would keep the old one."""
-    kind = "AWS::IAM::ManagedPolicy"
-    fixed = {
-        name: {key: r["Properties"][key] for key in create_only(kind) & r["Properties"].keys()}
+def test_managed_policies_keep_their_descriptions(resources: dict[str, Any]) -> None:
+    """A changed description replaces the policy, and users' roles would keep the old policy."""
+    resource_type = "AWS::IAM::ManagedPolicy"
+    immutable = {
+        name: {
+            key: r["Properties"][key] for key in create_only(resource_type) & r["Properties"].keys()
+        }
         for name, r in resources.items()
-        if r["Type"] == kind
+        if r["Type"] == resource_type
     }
-    person = (
+    operator_description = (
         "What a person needs for the command eip-arbiter and for the dashboard with its buttons"
     )
-    assert fixed == {
+    assert immutable == {
         "NodePolicy": {
             "Description": "What a cluster node may do; attach it to the instances' role"
         },
-        "OperatorPolicy": {"Description": person},
+        "OperatorPolicy": {"Description": operator_description},
     }
 
 
-def test_names_that_are_given_carry_the_stacks_name(resources: dict[str, Any]) -> None:
-    """Two stacks of one account must not meet; a dashboard is not even a region's own."""
-    given = {
+def test_explicit_resource_names_include_stack_name(resources: dict[str, Any]) -> None:
+    """Names must not collide between stacks in one account. Dashboard names are also global."""
+    explicit_names = {
         (logical_id, name): json.dumps(value)
         for logical_id, resource in resources.items()
         for name, value in resource["Properties"].items()
         if name in create_only_names(resource["Type"])
     }
     assert {"Bus", "CloudWatchDashboard", "ArbitrationLogs"} <= {
-        logical_id for logical_id, _ in given
+        logical_id for logical_id, _ in explicit_names
     }
-    for (logical_id, name), value in given.items():
+    for (logical_id, name), value in explicit_names.items():
         assert "AWS::StackName" in value, f"{logical_id}.{name}"
-    assert "AWS::Region" in given["CloudWatchDashboard", "DashboardName"]
-    layers = [name for logical_id, name in given if name == "LayerName"]
+    assert "AWS::Region" in explicit_names["CloudWatchDashboard", "DashboardName"]
+    layers = [name for logical_id, name in explicit_names if name == "LayerName"]
     assert len(layers) == 3
 
 
-def create_only_names(kind: str) -> set[str]:
+def create_only_names(resource_type: str) -> set[str]:
     names = {"LayerName", "FunctionName", "RoleName", "DashboardName", "LogGroupName", "QueueName"}
     names |= {"TopicName", "TableName", "ManagedPolicyName", "AlarmName"}
-    names |= {"Name"} if kind in {"AWS::Events::EventBus", "AWS::Events::Rule"} else set()
-    of_another = {"AWS::Lambda::Permission", "AWS::Lambda::EventInvokeConfig"}
-    return names - {"FunctionName"} if kind in of_another else names
+    names |= {"Name"} if resource_type in {"AWS::Events::EventBus", "AWS::Events::Rule"} else set()
+    types_that_reference_function = {"AWS::Lambda::Permission", "AWS::Lambda::EventInvokeConfig"}
+    return names - {"FunctionName"} if resource_type in types_that_reference_function else names

@@ -1,4 +1,4 @@
-"""What tests ask of the translated template."""
+"""Helpers for inspecting the translated template."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def properties(resources: dict[str, Any], logical_id: str) -> dict[str, Any]:
 
 
 def rule_for(resources: dict[str, Any], source: str) -> dict[str, Any]:
-    """The rule whose pattern is about this source."""
+    """Return the properties of the EventBridge rule whose pattern mentions this source."""
     (rule,) = [
         r["Properties"]
         for r in resources.values()
