@@ -1,4 +1,4 @@
-"""What is known of a node is what EC2 says of it, when it joins and when its agent starts."""
+"""The arbiter reads a node's details from EC2 at registration and at each agent start."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def tag(aws: EmbeddedAws, resource: str, name: str, value: str) -> None:
     )
 
 
-def test_an_agent_that_starts_anew_has_its_node_looked_up_again(
+def test_agent_restart_refreshes_the_node_from_ec2(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -50,10 +50,10 @@ def test_an_agent_that_starts_anew_has_its_node_looked_up_again(
     assert node.report is not None
     local.forget()
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=600)
-    assert local.calls.made == ["UpdateItem"], "once for each start"
+    assert local.calls.made == ["UpdateItem"], "EC2 is queried only once for each agent start"
 
 
-def test_a_start_brings_an_address_in_that_was_tagged_since(
+def test_agent_restart_adds_a_newly_tagged_address(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -67,25 +67,25 @@ def test_a_start_brings_an_address_in_that_was_tagged_since(
     assert cluster.holder == "n1"
 
 
-class TestAnElasticIpOfTheNodesOwn:
-    """EC2 throws it off where an address of the cluster comes to the same private address."""
+class TestNodeWithItsOwnElasticIp:
+    """EC2 disassociates a node's own Elastic IP when a floating IP takes the same private IP."""
 
     @staticmethod
-    def given(aws: EmbeddedAws, cluster: Cluster, private_ip: str | None = None) -> str:
-        """A person's own Elastic IP on n2, by default on its primary private address."""
+    def associate_own_ip(aws: EmbeddedAws, cluster: Cluster, private_ip: str | None = None) -> str:
+        """Associate an unmanaged Elastic IP with n2, by default with its primary private IP."""
         ec2, interface = aws.client("ec2", "looks"), cluster.world.nodes["n2"].interface_id
         own = ec2.allocate_address(Domain="vpc")
-        place = {"PrivateIpAddress": private_ip} if private_ip else {}
+        options = {"PrivateIpAddress": private_ip} if private_ip else {}
         ec2.associate_address(
-            AllocationId=own["AllocationId"], NetworkInterfaceId=interface, **place
+            AllocationId=own["AllocationId"], NetworkInterfaceId=interface, **options
         )
         return str(own["PublicIp"])
 
-    def test_is_told_when_the_node_joins(
+    def test_is_reported_when_the_agent_starts(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        own = self.given(aws, cluster)
+        own = self.associate_own_ip(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
         assert f"details=n2 would lose its own Elastic IP {own}" in str(local.told)
         status = local.operate({"action": "status", "cluster": cluster.id})
@@ -96,42 +96,42 @@ class TestAnElasticIpOfTheNodesOwn:
         )["Item"]
         endangered = {i: node.endangered_ip for i, node in read_status(item).nodes.items()}
         assert {i: ip for i, ip in endangered.items() if ip} == {cluster.instance("n2"): own}, (
-            "what its agent reads"
+            "the agent can read the IP from the state item"
         )
-        (place,) = cluster.snapshot.nodes[cluster.instance("n2")].own_elastic_ips.items()
-        assert place[1] == own
+        (own_entry,) = cluster.snapshot.nodes[cluster.instance("n2")].own_elastic_ips.items()
+        assert own_entry[1] == own
 
-    def test_makes_the_node_an_unfit_target_but_by_force(
+    def test_is_refused_as_a_target_unless_forced(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        own = self.given(aws, cluster)
+        own = self.associate_own_ip(aws, cluster)
         local.hear(cluster.stands_by("n2", incarnation=2))
         local.hear(cluster.stands_by("n1"))
-        for verb in ("move-ip", "failover"):
-            request = {"action": verb, "cluster": cluster.id, "target": "n2", "dry_run": True}
+        for action in ("move-ip", "failover"):
+            request = {"action": action, "cluster": cluster.id, "target": "n2", "dry_run": True}
             with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; `force`"):
                 local.operate(request)
             assert local.operate({**request, "force": True})["outcome"] == "would-move"
 
-    def test_is_no_matter_on_another_private_address(
+    def test_is_a_valid_target_when_the_ip_is_on_another_private_ip(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         node = cluster.world.nodes["n2"]
         ec2 = aws.client("ec2", "looks")
-        further = f"{node.private_ips[0].rpartition('.')[0]}.77"
+        secondary_ip = f"{node.private_ips[0].rpartition('.')[0]}.77"
         ec2.assign_private_ip_addresses(
-            NetworkInterfaceId=node.interface_id, PrivateIpAddresses=[further]
+            NetworkInterfaceId=node.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         local.settle_on_n1(cluster)
-        own = self.given(aws, cluster, further)
+        own = self.associate_own_ip(aws, cluster, secondary_ip)
         local.hear(cluster.stands_by("n2", incarnation=2))
         after = cluster.snapshot.nodes[cluster.instance("n2")]
-        assert after.own_elastic_ips == {further: own}
+        assert after.own_elastic_ips == {secondary_ip: own}
         assert after.displaced_elastic_ip(0) is None
         assert local.order(cluster)["outcome"] == "accepted"
 
-    def test_is_neither_what_a_subnet_assigned_nor_the_clusters(
+    def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         ec2 = aws.client("ec2", "looks")
@@ -139,20 +139,20 @@ class TestAnElasticIpOfTheNodesOwn:
         local.hear(cluster.runs("n1", incarnation=2))
         assert all(not node.own_elastic_ips for node in cluster.snapshot.nodes.values())
         image = "ami-12c6146b"
-        (zone, *_) = ec2.describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])[
-            "Subnets"
-        ]
-        made = ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, SubnetId=zone["SubnetId"])[
-            "Instances"
-        ][0]
-        assert made["PublicIpAddress"]
-        found = Ec2(ec2).describe_node(made["InstanceId"])
-        assert found is not None
-        assert found[1].own_elastic_ips == {}
+        (subnet, *_) = ec2.describe_subnets(
+            Filters=[{"Name": "default-for-az", "Values": ["true"]}]
+        )["Subnets"]
+        instance = ec2.run_instances(
+            ImageId=image, MinCount=1, MaxCount=1, SubnetId=subnet["SubnetId"]
+        )["Instances"][0]
+        assert instance["PublicIpAddress"]
+        description = Ec2(ec2).describe_node(instance["InstanceId"])
+        assert description is not None
+        assert description[1].own_elastic_ips == {}
 
 
-def exchange(aws: EmbeddedAws, cluster: Cluster) -> str:
-    """Another Elastic IP gets the tags of the cluster's one; returns its public address."""
+def retag_to_new_elastic_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
+    """Move the cluster tag to a new Elastic IP, and return the new public IP."""
     ec2 = aws.client("ec2", "looks")
     old = cluster.world.addresses["eip"].allocation_id
     ec2.delete_tags(Resources=[old], Tags=[{"Key": CLUSTER_TAG}])
@@ -166,7 +166,7 @@ def test_agent_restart_does_not_replace_a_granted_elastic_ip(
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.address
-    exchange(aws, cluster)
+    retag_to_new_elastic_ip(aws, cluster)
     local.hear(cluster.stands_by("n2", incarnation=2))
     assert cluster.snapshot.addresses == {"eip": before}
 
@@ -175,10 +175,10 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
-    old_ip, new_ip = cluster.public_ip, exchange(aws, cluster)
+    old_ip, new_ip = cluster.public_ip, retag_to_new_elastic_ip(aws, cluster)
     store = local.arbiter.store
 
-    class Overtaken:
+    class ConflictingStore:
         def __getattr__(self, name: str) -> Any:
             return getattr(store, name)
 
@@ -187,7 +187,7 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
                 assert isinstance(store.write(before, before), Committed)
             return store.write(before, after, *rest)
 
-    arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=Overtaken())
+    arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=ConflictingStore())
     local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=10)
     local.arbiter = arbiter
     assert cluster.address.ip == old_ip
@@ -201,22 +201,22 @@ def untag(aws: EmbeddedAws, resource: str) -> None:
     aws.client("ec2", "looks").delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
 
 
-def test_a_node_whose_tag_is_gone_has_no_say_once_its_agent_starts_anew(
+def test_untagged_node_is_removed_when_its_agent_restarts(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
     untag(aws, instance)
     local.hear(cluster.stands_by("n2", incarnation=2))
-    said = f"n2 ({instance}) lost its tag and was removed from {cluster.id}"
-    assert said in str(local.told)
+    expected = f"n2 ({instance}) lost its tag and was removed from {cluster.id}"
+    assert expected in str(local.told)
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1")}
     with pytest.raises(ReportRejected, match="is not tagged"):
         local.hear(cluster.claims("n2", incarnation=2))
     assert cluster.holder == "n1"
 
 
-def test_a_holder_whose_tag_is_gone_keeps_its_address(
+def test_untagged_holder_keeps_its_address(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -226,7 +226,7 @@ def test_a_holder_whose_tag_is_gone_keeps_its_address(
     assert (cluster.holder, cluster.world.holder(), cluster.address.term) == ("n1", "n1", 1)
 
 
-def test_a_node_that_moves_to_another_cluster_leaves_the_first_with_its_first_report(
+def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one(
     aws: EmbeddedAws, cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -238,7 +238,7 @@ def test_a_node_that_moves_to_another_cluster_leaves_the_first_with_its_first_re
     assert f"n2 ({instance}) is tagged eip-arbiter:cluster={other.id}" in str(local.told)
 
 
-def test_a_node_of_another_cluster_is_not_taken_out_of_its_own_by_what_it_says(
+def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
     cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -249,7 +249,7 @@ def test_a_node_of_another_cluster_is_not_taken_out_of_its_own_by_what_it_says(
 
 
 @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
-def test_an_ec2_that_does_not_answer_changes_nothing_of_a_registered_node(
+def test_registration_is_kept_when_describe_instances_fails(
     aws: EmbeddedAws, cluster: Cluster, local: Local, mode: Any
 ) -> None:
     local.settle_on_n1(cluster)
@@ -264,8 +264,8 @@ def test_an_ec2_that_does_not_answer_changes_nothing_of_a_registered_node(
     assert cluster.snapshot.nodes[before.instance_id].registered_incarnation == 2
 
 
-class OneInstance:
-    """A fake of EC2's client that describes one instance."""
+class FakeEc2Client:
+    """A fake EC2 client that describes a single instance."""
 
     def __init__(self, *interfaces: Mapping[str, Any]) -> None:
         self._interfaces = interfaces
@@ -276,56 +276,58 @@ class OneInstance:
         return {"Reservations": [{"Instances": [instance]}]}
 
 
-def test_the_primary_interface_gets_the_addresses_unless_a_tag_names_another() -> None:
+def test_primary_interface_is_selected_by_default() -> None:
     def interface(index: int) -> dict[str, Any]:
-        made = {"NetworkInterfaceId": f"eni-{index}", "PrivateIpAddress": f"10.0.0.{index}"}
-        return {**made, "Attachment": {"DeviceIndex": index}}
+        fields = {"NetworkInterfaceId": f"eni-{index}", "PrivateIpAddress": f"10.0.0.{index}"}
+        return {**fields, "Attachment": {"DeviceIndex": index}}
 
-    client: Any = OneInstance(interface(1), interface(0), interface(2))
-    found = Ec2(client).describe_node("i-1")
-    assert found is not None
-    assert found[1].interface_id == "eni-0"
+    client: Any = FakeEc2Client(interface(1), interface(0), interface(2))
+    description = Ec2(client).describe_node("i-1")
+    assert description is not None
+    assert description[1].interface_id == "eni-0"
 
 
-def test_of_several_network_cards_the_first_has_the_primary_interface() -> None:
+def test_primary_interface_is_taken_from_the_first_network_card() -> None:
     """Each card has a device 0, which may have no address, and EC2 lists them in any order."""
     card = {"NetworkCardIndex": 1, "DeviceIndex": 0}
     other = {"NetworkInterfaceId": "eni-efa", "PrivateIpAddresses": [], "Attachment": card}
     first = {"NetworkCardIndex": 0, "DeviceIndex": 0}
     primary = {"NetworkInterfaceId": "eni-0", "PrivateIpAddress": "10.0.0.1", "Attachment": first}
-    client: Any = OneInstance(other, primary)
-    found = Ec2(client).describe_node("i-1")
-    assert found is not None
-    assert found[1].interface_id == "eni-0"
+    client: Any = FakeEc2Client(other, primary)
+    description = Ec2(client).describe_node("i-1")
+    assert description is not None
+    assert description[1].interface_id == "eni-0"
 
 
-def test_private_addresses_count_by_number_however_ec2_lists_them() -> None:
+def test_secondary_private_ips_are_sorted_numerically() -> None:
     listed = [{"PrivateIpAddress": f"10.0.0.{n}"} for n in (100, 20, 50, 9)]
     interface = {"NetworkInterfaceId": "eni-1", "PrivateIpAddress": "10.0.0.50"}
-    client: Any = OneInstance({**interface, "PrivateIpAddresses": listed})
-    found = Ec2(client).describe_node("i-1")
-    assert found is not None
-    assert found[1].private_ips == ("10.0.0.50", "10.0.0.9", "10.0.0.20", "10.0.0.100")
+    client: Any = FakeEc2Client({**interface, "PrivateIpAddresses": listed})
+    description = Ec2(client).describe_node("i-1")
+    assert description is not None
+    assert description[1].private_ips == ("10.0.0.50", "10.0.0.9", "10.0.0.20", "10.0.0.100")
 
 
-def test_a_terminated_instance_that_an_order_names_is_not_forgotten() -> None:
-    gone = builders.node(
+def test_terminated_instance_is_not_removable_while_a_failover_request_targets_it() -> None:
+    terminated = builders.node(
         2, builders.last_report(2), ec2_event=InstanceStateEvent("terminated", 0, 1)
     )
-    assert list_removable_nodes(builders.snapshot(builders.holding(), gone)) == (builders.N2,)
-    order = FailoverRequest("ops-1", builders.N2, force=True, issued_at_ms=0, until_ms=builders.NOW)
-    at = builders.address(request=order)
-    assert list_removable_nodes(builders.snapshot(builders.holding(), gone, at=at)) == ()
+    assert list_removable_nodes(builders.snapshot(builders.holding(), terminated)) == (builders.N2,)
+    request = FailoverRequest(
+        "ops-1", builders.N2, force=True, issued_at_ms=0, until_ms=builders.NOW
+    )
+    address = builders.address(request=request)
+    assert list_removable_nodes(builders.snapshot(builders.holding(), terminated, at=address)) == ()
 
 
-def test_an_interface_with_ipv6_addresses_only_can_take_no_elastic_ip() -> None:
-    client: Any = OneInstance({"NetworkInterfaceId": "eni-1", "PrivateIpAddresses": []})
-    found = Ec2(client).describe_node("i-1")
-    assert found is not None
-    assert found[1].private_ips == ()
+def test_ipv6_only_interface_has_no_private_ips() -> None:
+    client: Any = FakeEc2Client({"NetworkInterfaceId": "eni-1", "PrivateIpAddresses": []})
+    description = Ec2(client).describe_node("i-1")
+    assert description is not None
+    assert description[1].private_ips == ()
 
 
-def test_a_grant_that_ec2_refuses_for_good_does_not_bind_the_address(
+def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -336,21 +338,21 @@ def test_a_grant_that_ec2_refuses_for_good_does_not_bind_the_address(
     refused.clear()
     local.hear(cluster.stands_by("n2", cause="release", for_ms=0), after_seconds=1)
     local.hear(cluster.claims("n1", lost=()), after_seconds=1)
-    assert cluster.holder == "n2", "whoever moves it has its time"
+    assert cluster.holder == "n2", "the move in progress has not reached its deadline"
     local.forget()
     local.hear(cluster.claims("n1", lost=()), after_seconds=10)
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
     assert local.calls.made.count("AssociateAddress") <= 1
 
 
-def test_a_second_address_that_is_tagged_wrongly_keeps_no_new_node_out(
+def test_wrongly_tagged_second_address_does_not_block_node_registration(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
-    """Else the service had no node left to go to, for the sake of an address that it has not."""
+    """Otherwise an address that the service does not use would leave it without a standby node."""
     local.settle_on_n1(cluster)
     ec2 = aws.client("ec2", "lab")
     second = ec2.allocate_address(Domain="vpc")["AllocationId"]
-    tag(aws, second, CLUSTER_TAG, cluster.id)  # and no name of a resource: it is `eip` as well
+    tag(aws, second, CLUSTER_TAG, cluster.id)  # Without a resource tag, its resource is also `eip`.
     cluster.world.replace("n2")
     local.hear(cluster.stands_by("n2"))
     assert cluster.instance("n2") in cluster.snapshot.nodes

@@ -1,4 +1,4 @@
-"""Input that must change nothing: the whole table stays, the log says why, the metric counts it."""
+"""Rejected input leaves the table unchanged, is logged with its reason, and is counted."""
 
 from __future__ import annotations
 
@@ -26,19 +26,21 @@ ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
 
 
 @pytest.fixture(scope="module")
-def calm(
+def shared_cluster(
     running: EmbeddedAws, invocations: Invocations, local_parts: Local, tmp_path_factory: Any
 ) -> Cluster:
-    """One cluster for all: nothing in this module may change it."""
-    folder: Path = tmp_path_factory.mktemp("metadata")
-    made = Cluster(running, World(running, folder, cluster_id="calm"), invocations, local_parts)
-    made.settle_on_n1()
-    return made
+    """Return a cluster that the tests in this module share and must not change."""
+    directory: Path = tmp_path_factory.mktemp("metadata")
+    cluster = Cluster(
+        running, World(running, directory, cluster_id="calm"), invocations, local_parts
+    )
+    cluster.settle_on_n1()
+    return cluster
 
 
 @dataclass
-class Untouched:
-    """Sees to it that the table, the addresses and the dead-letter queue stay as they are."""
+class NoChangeGuard:
+    """Asserts that the table, the addresses and the dead-letter queue do not change."""
 
     cluster: Cluster
 
@@ -54,27 +56,30 @@ class Untouched:
 
 
 @pytest.fixture
-def untouched(calm: Cluster) -> Iterator[Untouched]:
-    with Untouched(calm) as guard:
+def no_changes(shared_cluster: Cluster) -> Iterator[NoChangeGuard]:
+    with NoChangeGuard(shared_cluster) as guard:
         yield guard
 
 
 def assert_rejected(invocation: Invocation, reason: str) -> str:
-    """It ended well, so that nobody retries; it said why once, and counted it by reason."""
+    """Assert that the rejection was logged once and counted by reason, and return its details.
+
+    The invocation must succeed, so that Lambda does not retry it.
+    """
     assert invocation.error is None
-    (line,) = lines(invocation)
-    assert (line["level"], line["reason"]) == ("WARNING", reason)
-    assert line["message"] == "Report rejected"
-    assert "error" not in line
+    (entry,) = lines(invocation)
+    assert (entry["level"], entry["reason"]) == ("WARNING", reason)
+    assert entry["message"] == "Report rejected"
+    assert "error" not in entry
     assert metrics(invocation) == [
         ("RejectedReports", "Reason", reason, 1),
         ("RejectedReports", "Stack", "eip-arbiter", 1),
     ]
-    return str(line["details"])
+    return str(entry["details"])
 
 
-def as_ours(cluster: Cluster, path: Path) -> Any:
-    """A sample in which the nodes and the cluster are ours, so that only its own flaw is left."""
+def load_sample(cluster: Cluster, path: Path) -> Any:
+    """Load a sample event with this cluster's IDs, so that only its intended defect remains."""
     text = path.read_text()
     for node, sample in (("n1", "i-0aaaaaaaaaaaaaaa1"), ("n2", "i-0bbbbbbbbbbbbbbb2")):
         text = text.replace(sample, cluster.instance(node))
@@ -82,20 +87,20 @@ def as_ours(cluster: Cluster, path: Path) -> Any:
 
 
 @pytest.mark.parametrize("path", REJECTED, ids=lambda path: path.stem)
-@pytest.mark.usefixtures("untouched")
-def test_every_rejected_sample_changes_nothing(calm: Cluster, path: Path) -> None:
-    sample = as_ours(calm, path)
+@pytest.mark.usefixtures("no_changes")
+def test_rejected_sample_changes_nothing(shared_cluster: Cluster, path: Path) -> None:
+    sample = load_sample(shared_cluster, path)
     event = sample["event"] | {"id": f"sample {path.stem}"}
-    # As EventBridge delivers it: it would not carry all of these itself.
-    calm.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
-    (invocation,) = calm.invocations.of_event(event["id"])
+    # Invoke the function as EventBridge would. The bus itself would not deliver all the samples.
+    shared_cluster.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
+    (invocation,) = shared_cluster.invocations.of_event(event["id"])
     assert_rejected(invocation, sample["reason"])
 
 
 @pytest.mark.parametrize("path", ACCEPTED, ids=lambda path: path.stem)
-def test_every_accepted_sample_is_taken_in(new_cluster: Callable[[], Cluster], path: Path) -> None:
+def test_accepted_sample_is_stored(new_cluster: Callable[[], Cluster], path: Path) -> None:
     cluster = new_cluster()
-    event = as_ours(cluster, path) | {"id": f"sample {path.stem}"}
+    event = load_sample(cluster, path) | {"id": f"sample {path.stem}"}
     cluster.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
     (invocation,) = cluster.invocations.of_event(event["id"])
     assert invocation.error is None
@@ -108,106 +113,119 @@ def test_every_accepted_sample_is_taken_in(new_cluster: Callable[[], Cluster], p
     )
 
 
-@pytest.mark.usefixtures("untouched")
-def test_a_node_that_speaks_for_another_through_the_bus_is_rejected(calm: Cluster) -> None:
-    forged = replace(calm.claims("n1"), instance_id=calm.instance("n2"))
-    event_id = calm.put(forged, Source=f"eip-arbiter.node/{calm.world.nodes['n1'].arn}")
-    said = assert_rejected(calm.invocations.of_event(event_id)[0], "identity")
-    assert f"{calm.instance('n1')} sent a report for {calm.instance('n2')}" in said
-
-
-@pytest.mark.parametrize("old", [(2, 6), (2, 17), (1, 99)], ids="{0[0]}.{0[1]}".format)
-def test_an_old_report_is_stale_whatever_it_claims(cluster: Cluster, old: tuple[int, int]) -> None:
-    cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2", incarnation=2, seq=77))
-    with Untouched(cluster):
-        late = cluster.claims("n2", incarnation=old[0], seq=old[1])
-        said = assert_rejected(cluster.say(late), "stale")
+@pytest.mark.usefixtures("no_changes")
+def test_report_sent_for_another_node_via_eventbridge_is_rejected(shared_cluster: Cluster) -> None:
+    forged = replace(shared_cluster.claims("n1"), instance_id=shared_cluster.instance("n2"))
+    event_id = shared_cluster.put(
+        forged, Source=f"eip-arbiter.node/{shared_cluster.world.nodes['n1'].arn}"
+    )
+    details = assert_rejected(shared_cluster.invocations.of_event(event_id)[0], "identity")
     assert (
-        said == f"report {old[0]}.{old[1]} of n2 is not newer than 2.77, which was already received"
+        f"{shared_cluster.instance('n1')} sent a report for {shared_cluster.instance('n2')}"
+        in details
     )
 
 
-def test_one_that_a_newer_report_overtook_on_the_other_way_alarms_nobody(cluster: Cluster) -> None:
+@pytest.mark.parametrize("old", [(2, 6), (2, 17), (1, 99)], ids="{0[0]}.{0[1]}".format)
+def test_old_report_is_rejected_as_stale_even_if_it_is_a_claim(
+    cluster: Cluster, old: tuple[int, int]
+) -> None:
+    cluster.settle_on_n1()
+    cluster.say(cluster.stands_by("n2", incarnation=2, seq=77))
+    with NoChangeGuard(cluster):
+        late = cluster.claims("n2", incarnation=old[0], seq=old[1])
+        details = assert_rejected(cluster.say(late), "stale")
+    assert (
+        details
+        == f"report {old[0]}.{old[1]} of n2 is not newer than 2.77, which was already received"
+    )
+
+
+def test_slightly_reordered_report_is_counted_as_a_duplicate_without_a_warning(
+    cluster: Cluster,
+) -> None:
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n2", seq=77))
-    with Untouched(cluster):
-        heard = cluster.say(cluster.claims("n2", seq=76))
-    assert [line["level"] for line in lines(heard)] == ["INFO"]
-    assert metrics(heard) == [("RejectedReports", "Reason", "duplicate", 1)]
+    with NoChangeGuard(cluster):
+        invocation = cluster.say(cluster.claims("n2", seq=76))
+    assert [entry["level"] for entry in lines(invocation)] == ["INFO"]
+    assert metrics(invocation) == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
-def test_an_event_that_eventbridge_delivers_twice_is_taken_in_once(cluster: Cluster) -> None:
+def test_event_delivered_twice_is_applied_once(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    doubled = cluster.aws.events.tamper(duplicate=1.0)
+    tampering = cluster.aws.events.tamper(duplicate=1.0)
     event_id = cluster.put(cluster.stands_by("n2"))
     both = cluster.invocations.of_event(event_id, count=2)
-    doubled.clear()
+    tampering.clear()
     assert [invocation.error for invocation in both] == [None, None]
     counted = [metric for invocation in both for metric in metrics(invocation)]
     assert counted == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
-@pytest.mark.usefixtures("untouched")
-def test_a_report_for_a_cluster_that_has_no_address_is_rejected(
+@pytest.mark.usefixtures("no_changes")
+def test_report_for_a_cluster_without_addresses_is_rejected(
     new_cluster: Callable[..., Cluster],
 ) -> None:
-    stranger = new_cluster(resources=())
-    said = assert_rejected(stranger.say(stranger.claims("n1")), "unknown_cluster")
-    assert f"no address is tagged eip-arbiter:cluster={stranger.id}" in said
+    other_cluster = new_cluster(resources=())
+    details = assert_rejected(other_cluster.say(other_cluster.claims("n1")), "unknown_cluster")
+    assert f"no address is tagged eip-arbiter:cluster={other_cluster.id}" in details
 
 
 @pytest.mark.parametrize(
     ("tag", "value"), [("eip-arbiter:resource", "eip"), ("eip-arbiter:private-ip-index", "0")]
 )
-@pytest.mark.usefixtures("untouched")
-def test_two_addresses_that_would_displace_each_other_are_rejected(
+@pytest.mark.usefixtures("no_changes")
+def test_report_is_rejected_when_two_addresses_have_conflicting_tags(
     new_cluster: Callable[..., Cluster], tag: str, value: str
 ) -> None:
-    stranger = new_cluster(resources=("eip", "vip"))
-    first, second = stranger.world.addresses.values()
-    ec2 = stranger.aws.client("ec2", "looks")
+    other_cluster = new_cluster(resources=("eip", "vip"))
+    first, second = other_cluster.world.addresses.values()
+    ec2 = other_cluster.aws.client("ec2", "looks")
     ec2.create_tags(Resources=[second.allocation_id], Tags=[{"Key": tag, "Value": value}])
-    said = assert_rejected(stranger.say(stranger.claims("n1")), "ambiguous_address")
+    details = assert_rejected(other_cluster.say(other_cluster.claims("n1")), "ambiguous_address")
     both = " and ".join(sorted([first.public_ip, second.public_ip]))
-    assert said == f"{both} of cluster {stranger.id} have the same {tag}"
+    assert details == f"{both} of cluster {other_cluster.id} have the same {tag}"
 
 
-@pytest.mark.usefixtures("untouched")
-def test_an_instance_without_the_tag_is_rejected(
-    calm: Cluster, new_cluster: Callable[..., Cluster]
+@pytest.mark.usefixtures("no_changes")
+def test_report_from_an_untagged_instance_is_rejected(
+    shared_cluster: Cluster, new_cluster: Callable[..., Cluster]
 ) -> None:
-    stranger = new_cluster()
-    ec2 = calm.aws.client("ec2", "looks")
-    ec2.delete_tags(Resources=[stranger.instance("n1")], Tags=[{"Key": CLUSTER_TAG}])
-    assert_rejected(stranger.say(stranger.claims("n1")), "not_tagged")
+    other_cluster = new_cluster()
+    ec2 = shared_cluster.aws.client("ec2", "looks")
+    ec2.delete_tags(Resources=[other_cluster.instance("n1")], Tags=[{"Key": CLUSTER_TAG}])
+    assert_rejected(other_cluster.say(other_cluster.claims("n1")), "not_tagged")
 
 
-@pytest.mark.usefixtures("untouched")
-def test_an_instance_of_another_cluster_is_rejected(
-    calm: Cluster, new_cluster: Callable[..., Cluster]
+@pytest.mark.usefixtures("no_changes")
+def test_report_from_an_instance_of_another_cluster_is_rejected(
+    shared_cluster: Cluster, new_cluster: Callable[..., Cluster]
 ) -> None:
-    stranger = new_cluster()
-    claim = replace(stranger.claims("n1", lost=("n2",)), cluster_id=calm.id)
-    said = assert_rejected(stranger.say(claim), "not_tagged")
-    assert said == f"{stranger.instance('n1')} is not tagged eip-arbiter:cluster={calm.id}"
+    other_cluster = new_cluster()
+    claim = replace(other_cluster.claims("n1", lost=("n2",)), cluster_id=shared_cluster.id)
+    details = assert_rejected(other_cluster.say(claim), "not_tagged")
+    assert (
+        details
+        == f"{other_cluster.instance('n1')} is not tagged eip-arbiter:cluster={shared_cluster.id}"
+    )
 
 
-@pytest.mark.usefixtures("untouched")
-def test_an_instance_that_ec2_does_not_know_is_rejected(calm: Cluster) -> None:
-    event = as_ours(calm, ACCEPTED[0])
+@pytest.mark.usefixtures("no_changes")
+def test_report_from_an_instance_unknown_to_ec2_is_rejected(shared_cluster: Cluster) -> None:
+    event = load_sample(shared_cluster, ACCEPTED[0])
     unknown = json.dumps(event | {"id": "unknown"}).replace(
         event["detail"]["instance_id"], "i-0123456789abcdef0"
     )
-    calm.aws.functions.invoke_async("Arbitration", unknown.encode())
-    assert_rejected(calm.invocations.of_event("unknown")[0], "not_tagged")
+    shared_cluster.aws.functions.invoke_async("Arbitration", unknown.encode())
+    assert_rejected(shared_cluster.invocations.of_event("unknown")[0], "not_tagged")
 
 
-@pytest.mark.usefixtures("untouched")
-def test_what_is_no_event_at_all_is_rejected(calm: Cluster) -> None:
+@pytest.mark.usefixtures("no_changes")
+def test_payload_that_is_not_an_object_is_rejected(shared_cluster: Cluster) -> None:
     payloads: tuple[Any, ...] = ([], "text", 7, None)
     for payload in payloads:
-        assert_rejected(calm.aws.invoke("Arbitration", payload), "malformed")
+        assert_rejected(shared_cluster.aws.invoke("Arbitration", payload), "malformed")
 
 
 @pytest.mark.parametrize(
@@ -221,23 +239,25 @@ def test_what_is_no_event_at_all_is_rejected(calm: Cluster) -> None:
     ],
     ids=json.dumps,
 )
-@pytest.mark.usefixtures("untouched")
-def test_a_malformed_instance_state_event_is_rejected(calm: Cluster, detail: Any) -> None:
+@pytest.mark.usefixtures("no_changes")
+def test_malformed_instance_state_event_is_rejected(shared_cluster: Cluster, detail: Any) -> None:
     event = {"source": "aws.ec2", "detail": detail}
-    assert_rejected(calm.aws.invoke("Arbitration", event), "malformed")
+    assert_rejected(shared_cluster.aws.invoke("Arbitration", event), "malformed")
 
 
-def test_a_node_says_in_its_log_line_nothing_but_printable_text(calm: Cluster) -> None:
-    sample = as_ours(calm, ROOT / "events/rejected/node-name-with-control-character.json")
-    invocation = calm.aws.invoke("Arbitration", sample["event"])
-    assert all(line.text.isprintable() for line in invocation.logs)
+def test_control_characters_in_a_node_name_do_not_reach_the_log(shared_cluster: Cluster) -> None:
+    sample = load_sample(
+        shared_cluster, ROOT / "events/rejected/node-name-with-control-character.json"
+    )
+    invocation = shared_cluster.aws.invoke("Arbitration", sample["event"])
+    assert all(entry.text.isprintable() for entry in invocation.logs)
 
 
-def test_a_good_report_right_after_a_bad_one_works(cluster: Cluster) -> None:
+def test_valid_report_is_accepted_right_after_a_rejected_one(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.say(replace(cluster.claims("n2"), cluster_id="other"))
-    heard = cluster.say(cluster.stands_by("n2"))
-    assert (heard.error, heard.cold, lines(heard)) == (None, False, [])
+    invocation = cluster.say(cluster.stands_by("n2"))
+    assert (invocation.error, invocation.cold, lines(invocation)) == (None, False, [])
     report = cluster.snapshot.nodes[cluster.instance("n2")].report
     assert report is not None
     assert report.seq == cluster.seqs["n2"]

@@ -1,4 +1,4 @@
-"""Reports that come twice, late and out of order end where they would have ended in order (I5)."""
+"""Duplicate, late and reordered reports have the same result as reports in order (I5)."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ from lab.embedded.tampering import Tampering
 
 pytestmark = pytest.mark.long
 
-Sent = tuple[float, NodeReport]
-"""When a node sent a report, in seconds, and the report."""
+SentReport = tuple[float, NodeReport]
+"""The time at which a node sent a report, in seconds, and the report."""
 
 
-def power_loss(cluster: Cluster) -> Iterator[Sent]:
-    """n1 dies after 3 s; n2 suspects it, and claims for as long as no status reaches it."""
+def power_loss(cluster: Cluster) -> Iterator[SentReport]:
+    """Yield the reports of a failover in which n1 loses power after 3 s.
+
+    n2 suspects n1, and then keeps claiming the address because it receives no status.
+    """
     yield 0, cluster.stands_by("n2")
     yield 1, cluster.runs("n1")
     for second in (4, 5, 6):
@@ -33,8 +36,8 @@ def power_loss(cluster: Cluster) -> Iterator[Sent]:
         yield second, cluster.claims("n2", for_ms=1_000 * (second - 7))
 
 
-def planned_stop(cluster: Cluster) -> Iterator[Sent]:
-    """Pacemaker stops the resource on n1 and starts it on n2, which no status reaches."""
+def planned_stop(cluster: Cluster) -> Iterator[SentReport]:
+    """Yield the reports of a planned move from n1 to n2, in which n2 receives no status."""
     yield 0, cluster.stands_by("n2")
     yield 1, cluster.runs("n1")
     yield 3, cluster.stands_by("n1", cause="release", for_ms=0)
@@ -44,38 +47,40 @@ def planned_stop(cluster: Cluster) -> Iterator[Sent]:
             yield second, cluster.stands_by("n1", for_ms=1_000 * (second - 3))
 
 
-def as_delivered(sent: Iterator[Sent], seed: int) -> list[tuple[float, float, NodeReport]]:
-    """What EventBridge makes of it: half of it twice, each copy up to 20 s late.
+def simulate_delivery(
+    sent: Iterator[SentReport], seed: int
+) -> list[tuple[float, float, NodeReport]]:
+    """Simulate EventBridge: duplicate half of the reports, and delay each delivery by up to 20 s.
 
-    Each with the second at which it arrives, and that at which it was said.
+    Return (arrival time, send time, report) for each delivery, with the times in seconds.
     """
-    chance = random.Random(seed)  # noqa: S311 - repeatable, and nothing secret
-    tampering = Tampering(0.0, 0.5, (0.0, 20.0), lambda _event: True, chance)
-    copies = [
+    rng = random.Random(seed)  # noqa: S311 - must be repeatable, and is not a secret
+    tampering = Tampering(0.0, 0.5, (0.0, 20.0), lambda _event: True, rng)
+    deliveries = [
         (at + delay, at, report)
         for at, report in sent
         for delay in tampering.delays(report.to_detail())
     ]
     assert tampering.hits["duplicate"]
-    return sorted(copies, key=lambda copy: copy[:2])
+    return sorted(deliveries, key=lambda delivery: delivery[:2])
 
 
 @pytest.mark.parametrize("seed", [2, 9, 11])
-@pytest.mark.parametrize("story", [power_loss, planned_stop])
-def test_delays_of_up_to_20_s_end_on_the_same_node(
+@pytest.mark.parametrize("scenario", [power_loss, planned_stop])
+def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
     aws: EmbeddedAws,
     cluster: Cluster,
     local: Local,
-    story: Callable[[Cluster], Iterator[Sent]],
+    scenario: Callable[[Cluster], Iterator[SentReport]],
     seed: int,
 ) -> None:
     local.settle_on_n1(cluster)
-    began_ms, since = local.now_ms, aws.journal.now()
-    for at, said_at, report in as_delivered(story(cluster), seed):
-        local.now_ms = began_ms + int(at * 1000)
-        with contextlib.suppress(ReportRejected):  # the older ones of those out of order
-            local.arbiter.on_report(report, began_ms + int(said_at * 1000))
-    while cluster.holder != "n2" and local.now_ms < began_ms + 90_000:
+    started_ms, since = local.now_ms, aws.journal.now()
+    for at, sent_at, report in simulate_delivery(scenario(cluster), seed):
+        local.now_ms = started_ms + int(at * 1000)
+        with contextlib.suppress(ReportRejected):  # Reordered reports are rejected.
+            local.arbiter.on_report(report, started_ms + int(sent_at * 1000))
+    while cluster.holder != "n2" and local.now_ms < started_ms + 90_000:
         local.hear(cluster.claims("n2"), after_seconds=1)
     local.hear(cluster.runs("n2", lost=("n1",)), after_seconds=10)
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
@@ -83,20 +88,20 @@ def test_delays_of_up_to_20_s_end_on_the_same_node(
     assert [move.to_instance for move in cluster.moves(since)] == [cluster.instance("n2")]
 
 
-def test_a_claim_that_eventbridge_kept_back_for_too_long_moves_nothing(cluster: Cluster) -> None:
+def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) -> None:
     cluster.say(cluster.stands_by("n2"))
-    taken_at = datetime.now(UTC) - timedelta(seconds=40)
-    kept_back = cluster.say(cluster.claims("n1", lost=()), Time=taken_at)
-    assert kept_back.error is None
+    accepted_at = datetime.now(UTC) - timedelta(seconds=40)
+    delayed = cluster.say(cluster.claims("n1", lost=()), Time=accepted_at)
+    assert delayed.error is None
     assert cluster.address.holder is None
-    heard = cluster.snapshot.nodes[cluster.instance("n1")].report
-    assert heard is not None
-    assert 38_000 < heard.delay_ms < 60_000
+    report = cluster.snapshot.nodes[cluster.instance("n1")].report
+    assert report is not None
+    assert 38_000 < report.delay_ms < 60_000
     cluster.say(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
 
 
-def test_the_bus_doubles_delays_and_reorders_and_the_functions_end_on_the_same_node(
+def test_address_moves_once_when_eventbridge_duplicates_and_reorders_reports(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
@@ -107,12 +112,12 @@ def test_the_bus_doubles_delays_and_reorders_and_the_functions_end_on_the_same_n
         *(cluster.put(cluster.claims("n2", lost=())) for _ in range(5)),
         cluster.put(cluster.stands_by("n1")),
     ]
-    copies = len(sent) + tampering.hits["duplicate"]
-    heard = cluster.invocations.wait(lambda payload: payload.get("id") in sent, copies)
+    deliveries = len(sent) + tampering.hits["duplicate"]
+    invocations = cluster.invocations.wait(lambda payload: payload.get("id") in sent, deliveries)
     tampering.clear()
-    assert [invocation.error for invocation in heard] == [None] * copies
-    # With this seed it is doubled and reordered: some came too late to count.
-    assert any(line.get("reason") == "duplicate" for one in heard for line in lines(one))
+    assert [invocation.error for invocation in invocations] == [None] * deliveries
+    # With this seed, reports are duplicated and reordered, so some arrive too late to be applied.
+    assert any(entry.get("reason") == "duplicate" for each in invocations for entry in lines(each))
     cluster.say(cluster.claims("n2", lost=()))
     cluster.say(cluster.runs("n2"))
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

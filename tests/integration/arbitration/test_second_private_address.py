@@ -1,4 +1,4 @@
-"""An address that belongs on the second private address of its node: a node may not have one."""
+"""An Elastic IP that belongs on a node's second private IP, which a node may lack."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ pytestmark = pytest.mark.long
 
 
 @pytest.fixture
-def second(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Cluster:
-    """n1 serves with it; each node has two private addresses."""
+def second_ip_cluster(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Cluster:
+    """Return a cluster in which each node has two private IPs, and n1 has the Elastic IP."""
     cluster: Cluster = new_cluster(resources=("eip", "vip"))
     ec2 = aws.client("ec2", "lab")
     ec2.release_address(AllocationId=cluster.world.addresses["vip"].allocation_id)
@@ -34,68 +34,82 @@ def second(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Cluster:
     return cluster
 
 
-def where(aws: EmbeddedAws, cluster: Cluster) -> str:
+def associated_private_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
     allocation_id = cluster.world.addresses["eip"].allocation_id
-    found = aws.client("ec2", "lab").describe_addresses(AllocationIds=[allocation_id])
-    return str(found["Addresses"][0]["PrivateIpAddress"])
+    response = aws.client("ec2", "lab").describe_addresses(AllocationIds=[allocation_id])
+    return str(response["Addresses"][0]["PrivateIpAddress"])
 
 
-def test_what_a_person_put_on_the_primary_one_is_put_back_by_the_watch(
-    aws: EmbeddedAws, second: Cluster, local: Local
+def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
+    aws: EmbeddedAws, second_ip_cluster: Cluster, local: Local
 ) -> None:
-    """The node has the address all the same, so that no report tells of it."""
-    n1 = second.world.nodes["n1"]
-    assert where(aws, second) == n1.private_ips[1]
+    """The node still has the Elastic IP, so its reports do not reveal the drift."""
+    n1 = second_ip_cluster.world.nodes["n1"]
+    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
     aws.client("ec2", "lab").associate_address(
-        AllocationId=second.address.allocation_id,
+        AllocationId=second_ip_cluster.address.allocation_id,
         InstanceId=n1.instance_id,
         AllowReassociation=True,
     )
-    assert where(aws, second) == n1.private_ips[0]
-    watched = Watched(local, second)
+    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0]
+    watched = Watched(local, second_ip_cluster)
     watched.calm()
     watched.look(1)
-    assert where(aws, second) == n1.private_ips[0], "EC2 may tell of what was before"
+    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
+        "EC2's data may be stale"
+    )
     watched.look()
-    assert where(aws, second) == n1.private_ips[1]
-    assert (second.holder, second.address.term) == ("n1", 1)
-    assert second.history("update")[0]["message"]["S"] == (
-        f"R031: {second.public_ip} is being moved back to n1: "
+    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
+    assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 1)
+    assert second_ip_cluster.history("update")[0]["message"]["S"] == (
+        f"R031: {second_ip_cluster.public_ip} is being moved back to n1: "
         f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
-    local.operate({"action": "pause", "cluster": second.id, "minutes": 60})
-    second.world.associate("n1")
+    local.operate({"action": "pause", "cluster": second_ip_cluster.id, "minutes": 60})
+    second_ip_cluster.world.associate("n1")
     watched.look()
-    assert where(aws, second) == n1.private_ips[0], "a person is at work"
+    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
+        "no repair during a pause"
+    )
 
 
 @pytest.fixture
-def short(aws: EmbeddedAws, second: Cluster, local: Local) -> Cluster:
-    """n2 has lost its second private address."""
-    n2 = second.world.nodes["n2"]
+def missing_ip_cluster(aws: EmbeddedAws, second_ip_cluster: Cluster, local: Local) -> Cluster:
+    """Return the cluster after n2 has lost its second private IP."""
+    n2 = second_ip_cluster.world.nodes["n2"]
     aws.client("ec2", "lab").unassign_private_ip_addresses(
         NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[n2.private_ips[1]]
     )
     local.arbiter = replace(
         local.arbiter, describe_backoff=DescribeBackoff()
-    )  # it was looked up just now
-    local.hear(second.stands_by("n2", incarnation=2))
-    return second
+    )  # Reset the backoff, because n2 was described a moment ago.
+    local.hear(second_ip_cluster.stands_by("n2", incarnation=2))
+    return second_ip_cluster
 
 
-LACKS = "has no private address number 1"
+MISSING_IP_MESSAGE = "has no private address number 1"
 
 
-def test_no_move_is_accepted_where_the_address_can_never_come(short: Cluster, local: Local) -> None:
-    local.hear(short.stands_by("n1"))
-    with pytest.raises(RefusedError, match=LACKS):
-        local.operate({"action": "move-ip", "cluster": short.id, "target": "n2", "force": True})
-
-
-def test_a_switchover_there_is_a_persons_word_that_pacemaker_brings_it_along(
-    short: Cluster, local: Local
+def test_forced_move_is_refused_when_the_target_lacks_the_private_ip(
+    missing_ip_cluster: Cluster, local: Local
 ) -> None:
-    request = {"action": "switchover", "cluster": short.id, "active_node": "n1", "target": "n2"}
-    with pytest.raises(RefusedError, match=f"n2 {LACKS}; `force`"):
+    local.hear(missing_ip_cluster.stands_by("n1"))
+    with pytest.raises(RefusedError, match=MISSING_IP_MESSAGE):
+        local.operate(
+            {"action": "move-ip", "cluster": missing_ip_cluster.id, "target": "n2", "force": True}
+        )
+
+
+def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
+    missing_ip_cluster: Cluster, local: Local
+) -> None:
+    """With `force`, the operator confirms that Pacemaker moves the private IP with the service."""
+    request = {
+        "action": "switchover",
+        "cluster": missing_ip_cluster.id,
+        "active_node": "n1",
+        "target": "n2",
+    }
+    with pytest.raises(RefusedError, match=f"n2 {MISSING_IP_MESSAGE}; `force`"):
         local.operate(request)
     assert local.operate({**request, "force": True})["outcome"] == "accepted"

@@ -1,4 +1,4 @@
-"""Invocations that are held up between a grant and its call."""
+"""Invocations that stall between committing a grant and calling EC2."""
 
 from __future__ import annotations
 
@@ -13,34 +13,38 @@ from support.moves import ASSOCIATE, StallsAfterTheGrant
 from lab.embedded.cloud import EmbeddedAws
 
 
-def test_an_invocation_that_was_held_up_does_not_call_ec2_too_late_to_finish(
+def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    stalls = StallsAfterTheGrant(
+    stalling_store = StallsAfterTheGrant(
         local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000 + 0.001
     )
-    # The per-minute check has time to spare, so only the move's deadline limits its call.
+    # The reconciler has time to spare, so only the move's deadline limits its call.
     arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
-    replace(arbiter, store=stalls).on_report(claim, local.now_ms)
+    replace(arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert local.told.of("count") == ["MoveFailed"]
     assert "DeadlineTooNear" in str(local.told)
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-    soon_ms = local.now_ms + policy.retry_delay_ms
-    assert cluster.address.deadline_ms == soon_ms, "no call is under way that could land"
+    retry_at_ms = local.now_ms + policy.retry_delay_ms
+    assert cluster.address.deadline_ms == retry_at_ms, "no EC2 call is in flight"
 
 
-def test_an_invocation_that_was_held_up_a_little_moves(cluster: Cluster, local: Local) -> None:
+def test_stalled_invocation_moves_the_ip_when_just_enough_time_is_left(
+    cluster: Cluster, local: Local
+) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     policy = local.arbiter.policy
-    stalls = StallsAfterTheGrant(local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000)
-    # The per-minute check has time to spare, so only the move's deadline limits its call.
+    stalling_store = StallsAfterTheGrant(
+        local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000
+    )
+    # The reconciler has time to spare, so only the move's deadline limits its call.
     arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
-    replace(arbiter, store=stalls).on_report(claim, local.now_ms)
+    replace(arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2"
 
 
@@ -60,8 +64,8 @@ def test_move_is_resumed_after_two_seconds_when_the_function_had_no_time_to_call
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    stalls = StallsAfterTheGrant(local, delay_seconds)
-    replace(local.arbiter, store=stalls).on_report(claim, local.now_ms)
+    stalling_store = StallsAfterTheGrant(local, delay_seconds)
+    replace(local.arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert seconds_until_moved(cluster, local) <= 2.25
 

@@ -10,7 +10,7 @@ from lab.embedded.cloud import EmbeddedAws
 DAY_SECONDS = 86_400
 
 
-def test_it_stays_for_a_day_and_goes_to_the_next_node_that_claims_it(
+def test_unused_address_stays_for_a_day_and_moves_on_the_next_claim(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)

@@ -57,7 +57,7 @@ def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
     assert unfinished.world.holder() == "n2"
 
 
-def test_move_keeps_waiting_when_the_stopped_target_can_no_longer_tell(
+def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
     unfinished: Cluster, local: Local
 ) -> None:
     local.hear(unfinished.stands_by("n2"))
@@ -95,12 +95,12 @@ def test_manual_move_does_not_wait(
     assert cluster.world.holder() == "n2"
 
 
-@pytest.mark.parametrize("verb", ["status", "doctor"])
+@pytest.mark.parametrize("action", ["status", "doctor"])
 def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
-    unfinished: Cluster, local: Local, verb: str
+    unfinished: Cluster, local: Local, action: str
 ) -> None:
     local.hear(unfinished.stands_by("n2"), after_seconds=120)
-    problems = local.operate({"action": verb, "cluster": unfinished.id})["problems"]
+    problems = local.operate({"action": action, "cluster": unfinished.id})["problems"]
     assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
@@ -117,9 +117,9 @@ def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     assert f"and has {unfinished.public_ip}. n2" in str(render_diagram(health, nodes, {}))
 
 
-@pytest.mark.parametrize("metadata_shows_it", [True, False])
+@pytest.mark.parametrize("ip_in_metadata", [True, False])
 def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
-    watched: Watched, at_ec2: Callable[..., Fault], metadata_shows_it: bool
+    watched: Watched, at_ec2: Callable[..., Fault], ip_in_metadata: bool
 ) -> None:
     """The EC2 call took effect, but its response was lost."""
     cluster, local = watched.cluster, watched.local
@@ -127,9 +127,9 @@ def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
     lost_responses = at_ec2("lost_reply")
     local.hear(claim)
     lost_responses.clear()
-    public_ips = (cluster.public_ip,) if metadata_shows_it else None
+    public_ips = (cluster.public_ip,) if ip_in_metadata else None
     local.hear(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
-    if not metadata_shows_it:
+    if not ip_in_metadata:
         watched.look(1)
     assert cluster.address.phase is Phase.MOVING
     assert local.operate({"action": "status", "cluster": cluster.id})["severity"] == "critical"

@@ -1,7 +1,7 @@
-"""A reply of DynamoDB is lost: the client sends the write again, and meets its own success.
+"""A DynamoDB response is lost, so the client retries a write that has already succeeded.
 
-Whatever was being written, all goes on as if the reply had come. Where no reply comes at all, an
-operator is told that nobody knows.
+For every kind of write, processing continues as if the response had arrived. If all responses are
+lost, the operator is informed that the outcome is unknown.
 """
 
 from __future__ import annotations
@@ -20,78 +20,88 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 AUTHOR = {"by": "alice", "reason": "kernel update"}
-CLIENTS_ATTEMPTS = 2
+CLIENT_ATTEMPTS = 2
 
 
 @pytest.fixture
-def lose(aws: EmbeddedAws) -> Callable[..., None]:
-    """From the n-th UpdateItem of this process on, so many replies are lost."""
+def drop_responses(aws: EmbeddedAws) -> Callable[..., None]:
+    """Return a function that drops `times` responses, starting with call number `first_call`."""
 
-    def lose(reply: int = 1, times: int = 1, operation: str = "UpdateItem") -> None:
-        on: dict[str, Any] = {"service": "dynamodb", "principal": "local", "operation": operation}
-        if reply > 1:
-            aws.faults.set("slow", **on, seconds=0, times=reply - 1)
-        aws.faults.set("lost_reply", **on, times=times)
+    def drop_responses(first_call: int = 1, times: int = 1, operation: str = "UpdateItem") -> None:
+        fault_filter: dict[str, Any] = {
+            "service": "dynamodb",
+            "principal": "local",
+            "operation": operation,
+        }
+        if first_call > 1:
+            aws.faults.set("slow", **fault_filter, seconds=0, times=first_call - 1)
+        aws.faults.set("lost_reply", **fault_filter, times=times)
 
-    return lose
+    return drop_responses
 
 
-def told(cluster: Cluster, kind: str = "update") -> list[str]:
-    return [line["message"]["S"] for line in cluster.history(kind)]
+def history_messages(cluster: Cluster, kind: str = "update") -> list[str]:
+    return [entry["message"]["S"] for entry in cluster.history(kind)]
 
 
-class TestOneLostReply:
-    def test_of_a_pause_and_a_resume(
-        self, cluster: Cluster, local: Local, lose: Callable[..., None]
+class TestOneLostResponse:
+    def test_pause_and_resume_succeed(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        lose()
-        answer = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
-        assert answer["outcome"] == "paused"
-        assert cluster.snapshot.paused_until_ms == answer["until_ms"]
-        lose()
-        answer = local.operate({"action": "resume", "cluster": cluster.id, **AUTHOR})
-        assert answer["outcome"] == "resumed"
+        drop_responses()
+        response = local.operate(
+            {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
+        )
+        assert response["outcome"] == "paused"
+        assert cluster.snapshot.paused_until_ms == response["until_ms"]
+        drop_responses()
+        response = local.operate({"action": "resume", "cluster": cluster.id, **AUTHOR})
+        assert response["outcome"] == "resumed"
         assert cluster.snapshot.paused_until_ms == 0
-        paused, resumed = told(cluster)
+        paused, resumed = history_messages(cluster)
         assert paused.startswith("pause: ")
         assert paused.endswith(" (by alice: “kernel update”)")
         assert resumed.startswith("resume: ")
 
-    def test_of_an_order(self, cluster: Cluster, local: Local, lose: Callable[..., None]) -> None:
-        local.settle_on_n1(cluster)
-        lose()
-        assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
-        assert cluster.address.request is not None
-        (accepted,) = told(cluster)
-        assert accepted.endswith(" (by alice: “kernel update”)")
-
-    def test_of_a_forgotten_node(
-        self, cluster: Cluster, local: Local, lose: Callable[..., None]
+    def test_failover_request_is_accepted(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        lose()
-        answer = local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
-        assert answer["outcome"] == "removed"
-        assert [line.partition(":")[0] for line in told(cluster)] == ["remove-node"]
+        drop_responses()
+        assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
+        assert cluster.address.request is not None
+        (accepted,) = history_messages(cluster)
+        assert accepted.endswith(" (by alice: “kernel update”)")
 
-    @pytest.mark.parametrize("reply", [1, 2, 3], ids=["report", "grant", "settlement"])
-    def test_of_any_step_of_a_failover(
-        self, cluster: Cluster, local: Local, lose: Callable[..., None], reply: int
+    def test_node_removal_succeeds(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+    ) -> None:
+        local.settle_on_n1(cluster)
+        drop_responses()
+        response = local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
+        assert response["outcome"] == "removed"
+        assert [entry.partition(":")[0] for entry in history_messages(cluster)] == ["remove-node"]
+
+    @pytest.mark.parametrize("first_call", [1, 2, 3], ids=["report", "grant", "confirmation"])
+    def test_failover_completes_whichever_write_is_affected(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None], first_call: int
     ) -> None:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
-        lose(reply)
+        drop_responses(first_call)
         local.hear(claim)
         assert local.told.of("decided") == ["R070", "R070"]
         assert local.told.of("count") == ["Moves", "MoveTime"]
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
-    def test_of_a_release(self, cluster: Cluster, local: Local, lose: Callable[..., None]) -> None:
+    def test_release_is_applied_once(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+    ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.claims("n2", lost=()))
-        lose()
+        drop_responses()
         release = cluster.report("n1", cause="release")
         local.hear(release)
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
@@ -99,48 +109,50 @@ class TestOneLostReply:
             local.hear(release)
 
 
-class TestNoReplyAtAll:
-    def test_to_a_pause_is_told_as_unknown(
-        self, cluster: Cluster, local: Local, lose: Callable[..., None]
+class TestAllAttemptsFail:
+    def test_pause_has_an_unknown_outcome(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        lose(times=CLIENTS_ATTEMPTS)
-        answer = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR})
-        assert answer["outcome"] == "unknown"
-        assert "pause may or may not have succeeded" in answer["message"]
-        # It was, and whoever handles the cluster later tells it.
+        drop_responses(times=CLIENT_ATTEMPTS)
+        response = local.operate(
+            {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
+        )
+        assert response["outcome"] == "unknown"
+        assert "pause may or may not have succeeded" in response["message"]
+        # The pause was committed, and a later invocation writes its history entry.
         assert cluster.snapshot.paused_until_ms > local.now_ms
         local.hear(cluster.runs("n1"), after_seconds=10)
-        (paused,) = told(cluster)
+        (paused,) = history_messages(cluster)
         assert paused.endswith(" (by alice: “kernel update”)")
         assert cluster.snapshot.outbox == ()
 
-    def test_to_an_order_is_told_as_unknown_and_asking_again_tells(
-        self, cluster: Cluster, local: Local, lose: Callable[..., None]
+    def test_failover_request_has_an_unknown_outcome_until_it_is_repeated(
+        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        order = {"action": "failover", "cluster": cluster.id, "target": "n2"}
-        lose(times=CLIENTS_ATTEMPTS)
-        answer = local.operate({**order, **AUTHOR}, "request-7")
-        assert (answer["outcome"], answer["request"]) == ("unknown", "request-7")
-        assert "may or may not have been accepted" in answer["message"]
-        again = local.operate({**order, "request_id": answer["request"]})
-        assert again["outcome"] == "accepted"
+        request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
+        drop_responses(times=CLIENT_ATTEMPTS)
+        response = local.operate({**request, **AUTHOR}, "request-7")
+        assert (response["outcome"], response["request"]) == ("unknown", "request-7")
+        assert "may or may not have been accepted" in response["message"]
+        retry_response = local.operate({**request, "request_id": response["request"]})
+        assert retry_response["outcome"] == "accepted"
         local.hear(cluster.claims("n2", lost=()), after_seconds=10)
         assert (cluster.holder, cluster.address.term) == ("n2", 2)
-        (accepted,) = told(cluster)
+        (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
-    def test_to_what_follows_leaves_the_answer_as_it_is(
+    def test_resume_succeeds_when_only_the_later_writes_fail(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
         local.hear(local.n1_dies(cluster))
-        on: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
-        on["operation"] = "UpdateItem"
-        aws.faults.set("slow", **on, seconds=0, times=1)
-        aws.faults.set("throttle", **on)
+        fault_filter: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
+        fault_filter["operation"] = "UpdateItem"
+        aws.faults.set("slow", **fault_filter, seconds=0, times=1)
+        aws.faults.set("throttle", **fault_filter)
         assert local.operate({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
         assert "will retry on the next report" in str(local.told)
         aws.faults.clear()
@@ -148,8 +160,8 @@ class TestNoReplyAtAll:
         assert cluster.world.holder() == "n2"
 
 
-class TestAHistoryThatTakesNoLine:
-    def test_holds_no_move_back_and_gets_its_line_later(
+class TestHistoryWriteFails:
+    def test_move_completes_and_its_entry_is_written_later(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -162,39 +174,39 @@ class TestAHistoryThatTakesNoLine:
         aws.faults.clear()
         local.forget()
         local.hear(cluster.runs("n2"), after_seconds=8.5)
-        assert local.calls.made == ["UpdateItem"], "whoever committed it may still be at work"
+        assert local.calls.made == ["UpdateItem"], "the first invocation may still be running"
         local.hear(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made[1:] == ["UpdateItem", "PutItem", "UpdateItem"]
         assert cluster.granted_terms() == [1, 2]
-        assert told(cluster, "grant")[-1].startswith("R070: ")
+        assert history_messages(cluster, "grant")[-1].startswith("R070: ")
         local.forget()
         local.hear(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made == ["UpdateItem"]
 
-    def test_has_the_author_of_an_order_as_soon_as_it_is_accepted(
+    def test_history_query_shows_the_author_of_an_accepted_request(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
         local.order(cluster, **AUTHOR)
         local.hear(cluster.claims("n2", lost=()))
-        assert told(cluster) == []
+        assert history_messages(cluster) == []
         grant, accepted, _ = local.query("history", cluster)["entries"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
         assert accepted["message"].endswith(" (by alice: “kernel update”)")
 
 
-def test_two_steps_of_one_millisecond_are_two_lines_in_their_order(
+def test_two_commands_in_the_same_millisecond_keep_their_order_in_the_history(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.wait(-0.1)  # `api` waits as long
-    at = []
-    for verb in ("pause", "resume"):
-        request = {"action": verb, "cluster": cluster.id}
-        local.operate(request | ({"minutes": 1} if verb == "pause" else {}))
-        at.append(local.now_ms)
+    local.wait(-0.1)  # `operate` advances the clock by the same amount.
+    times_ms = []
+    for action in ("pause", "resume"):
+        request = {"action": action, "cluster": cluster.id}
+        local.operate(request | ({"minutes": 1} if action == "pause" else {}))
+        times_ms.append(local.now_ms)
         local.wait(-0.1)
-    assert len(set(at)) == 1
-    lines = local.query("history", cluster)["entries"]
-    assert [line["rule"] for line in lines] == ["resume", "pause", "R050"]
+    assert len(set(times_ms)) == 1
+    entries = local.query("history", cluster)["entries"]
+    assert [entry["rule"] for entry in entries] == ["resume", "pause", "R050"]

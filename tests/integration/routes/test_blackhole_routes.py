@@ -1,4 +1,4 @@
-"""A route outlives its node, and still names that node's interface."""
+"""A route outlives its node as a blackhole route that still names the node's interface."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ from eip_arbiter.decision.models import describe_location
 
 
 @pytest.mark.parametrize(
-    ("states", "places"), [(["blackhole"] * 2, set()), (["blackhole", "active"], {"eni-1"})]
+    ("states", "expected_targets"),
+    [(["blackhole"] * 2, set()), (["blackhole", "active"], {"eni-1"})],
 )
-def test_an_address_is_in_use_only_while_a_route_works(states: list[str], places: set[str]) -> None:
+def test_overlay_ip_is_in_use_only_while_a_route_is_active(
+    states: list[str], expected_targets: set[str]
+) -> None:
     route = {"DestinationCidrBlock": "10.99.0.10/32", "NetworkInterfaceId": "eni-1"}
     tags = [{"Key": "eip-arbiter:route:10.99.0.10/32", "Value": "web"}]
     tables: list[Any] = [
         {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": [{**route, "State": state}]}
         for number, state in enumerate(states)
     ]
-    (found,) = find_overlay_ips(tables)
-    assert found.to_address().targets_excluding(()) == places
+    (overlay_ip,) = find_overlay_ips(tables)
+    assert overlay_ip.to_address().targets_excluding(()) == expected_targets
 
 
 def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None:
@@ -28,10 +31,10 @@ def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None
     route = {"DestinationCidrBlock": "10.99.0.10/32"}
     routes = [[{**route, "NetworkInterfaceId": "eni-1"}], [], [{**route, "GatewayId": "vgw-1"}]]
     tables: list[Any] = [
-        {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": each}
-        for number, each in enumerate(routes)
+        {"RouteTableId": f"rtb-{number}", "Tags": tags, "Routes": table_routes}
+        for number, table_routes in enumerate(routes)
     ]
-    (found,) = find_overlay_ips(tables)
-    assert found.to_address().targets_excluding(()) == {"eni-1", "vgw-1"}
-    location = describe_location(found.to_address().interface_id or "")
+    (overlay_ip,) = find_overlay_ips(tables)
+    assert overlay_ip.to_address().targets_excluding(()) == {"eni-1", "vgw-1"}
+    location = describe_location(overlay_ip.to_address().interface_id or "")
     assert location == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"

@@ -1,4 +1,4 @@
-"""An overlay address: a route in each of several tables, moved by the same decisions."""
+"""An overlay IP is a route in each of several tables. The same rules move it as an Elastic IP."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
     return new_cluster(resources=(), overlays={"eip": VIP})
 
 
-def test_every_table_leads_to_the_node_that_claims(cluster: Cluster, routing: Local) -> None:
+def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: Local) -> None:
     routing.hear(cluster.stands_by("n1"))
     routing.hear(cluster.claims("n2", lost=()))
     address = cluster.address
@@ -30,26 +30,27 @@ def test_every_table_leads_to_the_node_that_claims(cluster: Cluster, routing: Lo
     assert len(cluster.world.leads_to("eip")) == 3
 
 
-def test_late_descriptions_neither_keep_a_move_waiting_nor_hide_one(
+def test_stale_describe_results_neither_delay_nor_skip_a_move(
     aws: EmbeddedAws, cluster: Cluster, routing: Local
 ) -> None:
     routing.hear(cluster.stands_by("n2"))
     routing.hear(cluster.claims("n1", lost=()))
     aws.faults.describe_as_of = aws.journal.now()
-    for to, other in (("n2", "n1"), ("n1", "n2")):
+    for target, other in (("n2", "n1"), ("n1", "n2")):
         routing.hear(cluster.stands_by(other), after_seconds=5)
-        routing.hear(cluster.claims(to, lost=()))
-        assert set(cluster.world.leads_to("eip").values()) == {to}
+        routing.hear(cluster.claims(target, lost=()))
+        assert set(cluster.world.leads_to("eip").values()) == {target}
         assert cluster.address.phase is Phase.SETTLED
 
 
-def test_a_late_description_of_one_table_does_not_leave_it_out_of_a_move(
+def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     aws: EmbeddedAws, cluster: Cluster, routing: Local
 ) -> None:
     routing.hear(cluster.stands_by("n2"))
     routing.hear(cluster.claims("n1", lost=()))
     table = cluster.world.overlays["eip"].tables[0]
-    for node in ("n2", "n1"):  # by hand; EC2 tells of the first change for a while
+    # Change the route manually twice. EC2 keeps describing the first change for a while.
+    for node in ("n2", "n1"):
         routing.ec2.replace_route(
             RouteTableId=table,
             DestinationCidrBlock=f"{VIP}/32",
@@ -63,11 +64,11 @@ def test_a_late_description_of_one_table_does_not_leave_it_out_of_a_move(
 
 
 def refuse(local: Local, table: str) -> list[str]:
-    """EC2 says no to changes of this table; returns the tables that it was asked for."""
-    asked: list[str] = []
+    """Make EC2 deny changes to this table, and return a list that records each table called."""
+    called_tables: list[str] = []
 
-    def answer(params: dict[str, Any], **_more: Any) -> None:
-        asked.append(params["RouteTableId"])
+    def record_and_deny(params: dict[str, Any], **_kwargs: Any) -> None:
+        called_tables.append(params["RouteTableId"])
         if params["RouteTableId"] == table:
             error = {
                 "Error": {"Code": "UnauthorizedOperation", "Message": "no"},
@@ -75,23 +76,23 @@ def refuse(local: Local, table: str) -> list[str]:
             }
             raise ClientError(error, "ReplaceRoute")  # type: ignore[arg-type]
 
-    local.ec2.meta.events.register("provide-client-params.ec2.ReplaceRoute", answer)
-    return asked
+    local.ec2.meta.events.register("provide-client-params.ec2.ReplaceRoute", record_and_deny)
+    return called_tables
 
 
-def test_a_table_that_was_missed_is_called_for_alone_once_ec2_tells_of_the_others(
+def test_only_the_failed_table_is_retried_once_describe_results_are_current(
     cluster: Cluster, routing: Local
 ) -> None:
     tables = cluster.world.overlays["eip"].tables
     routing.hear(cluster.stands_by("n1"))
-    asked = refuse(routing, tables[1])
+    called_tables = refuse(routing, tables[1])
     routing.hear(cluster.claims("n2", lost=()))
-    assert cluster.address.phase is Phase.MOVING, "it is not settled while one table is missing"
-    assert sorted(asked) == sorted(tables)
+    assert cluster.address.phase is Phase.MOVING, "the move is unfinished until all tables change"
+    assert sorted(called_tables) == sorted(tables)
     assert tables[1] in str(routing.told)
-    asked.clear()
+    called_tables.clear()
     routing.hear(cluster.claims("n2", lost=()), after_seconds=3)
-    assert sorted(asked) == sorted(tables), "what EC2 tells may be from before the grant"
-    asked.clear()
+    assert sorted(called_tables) == sorted(tables), "EC2's data may predate the grant"
+    called_tables.clear()
     routing.hear(cluster.claims("n2", lost=()), after_seconds=15)
-    assert asked == [tables[1]]
+    assert called_tables == [tables[1]]

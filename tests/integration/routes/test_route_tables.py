@@ -1,4 +1,4 @@
-"""Route tables: what the arbiter takes from their tags, and which routes it changes."""
+"""How the arbiter reads the tags of route tables, and which routes it changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 VIP = "10.99.0.10"
-DECLARED = f"eip-arbiter:route:{VIP}/32"
+ROUTE_TAG = f"eip-arbiter:route:{VIP}/32"
 
 
 @pytest.fixture
@@ -45,8 +45,8 @@ def interface(cluster: Cluster, node: str) -> str:
     return cluster.world.nodes[node].interface_id
 
 
-def taken(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
-    """The cluster's addresses as the arbiter takes them from the tags."""
+def tagged_addresses(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
+    """Return the cluster's overlay IPs, by IP, as the arbiter reads them from the tags."""
     return {found.ip: found for found in routes.describe_tagged(cluster.id)[cluster.id].addresses}
 
 
@@ -55,11 +55,11 @@ def tag(ec2: Any, table: str, key: str, value: str) -> None:
 
 
 @pytest.mark.parametrize("destination", ["0.0.0.0/0", "::/0", "10.99.0.0/24", "fd00::/64"])
-def test_a_route_that_takes_other_packets_as_well_is_never_moved(
+def test_route_to_more_than_one_address_has_a_tag_error(
     ec2: Any, cluster: Cluster, routes: RouteProvider, destination: str
 ) -> None:
     tag(ec2, tables(cluster)[0], f"eip-arbiter:route:{destination}", f"{cluster.id} resource=app")
-    found = taken(routes, cluster)
+    found = tagged_addresses(routes, cluster)
     assert found[destination.partition("/")[0]].tag_errors.startswith(
         "the destination must be a /32"
     )
@@ -67,38 +67,38 @@ def test_a_route_that_takes_other_packets_as_well_is_never_moved(
 
 
 @pytest.mark.parametrize(
-    ("value", "why"),
+    ("value", "expected"),
     [
         ("{} resource=vip", "the route tables have different values"),
         ("{} prio=1", "unknown option prio"),
     ],
 )
-def test_a_tag_that_cannot_be_taken_is_told(
-    ec2: Any, cluster: Cluster, routes: RouteProvider, value: str, why: str
+def test_invalid_tag_value_is_reported(
+    ec2: Any, cluster: Cluster, routes: RouteProvider, value: str, expected: str
 ) -> None:
-    few = tables(cluster)[:1] if "different" in why else tables(cluster)
-    for table in few:
-        tag(ec2, table, DECLARED, value.format(cluster.id))
-    assert why in taken(routes, cluster)[VIP].tag_errors
+    tables_to_tag = tables(cluster)[:1] if "different" in expected else tables(cluster)
+    for table in tables_to_tag:
+        tag(ec2, table, ROUTE_TAG, value.format(cluster.id))
+    assert expected in tagged_addresses(routes, cluster)[VIP].tag_errors
 
 
-def test_a_table_that_lost_its_tag_or_is_anothers_now_is_left_alone(
+def test_no_route_changes_when_tables_are_untagged_or_tagged_for_another_cluster(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
-    address = taken(routes, cluster)[VIP]
+    address = tagged_addresses(routes, cluster)[VIP]
     first, second, _ = sorted(tables(cluster))
-    ec2.delete_tags(Resources=[first], Tags=[{"Key": DECLARED}])
-    tag(ec2, second, DECLARED, "another")
+    ec2.delete_tags(Resources=[first], Tags=[{"Key": ROUTE_TAG}])
+    tag(ec2, second, ROUTE_TAG, "another")
     with pytest.raises(Ec2Error, match=f"is missing .* on {first}, {second}$") as refused:
         routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     assert refused.value.is_definite
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
 
 
-def test_routes_are_never_removed_and_deleted_ones_are_made_again(
+def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
-    address = taken(routes, cluster)[VIP]
+    address = tagged_addresses(routes, cluster)[VIP]
     association = routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     routes.disassociate(association)
     assert set(cluster.world.leads_to("eip").values()) == {"n2"}
@@ -106,28 +106,28 @@ def test_routes_are_never_removed_and_deleted_ones_are_made_again(
         ec2.delete_route(RouteTableId=table, DestinationCidrBlock=f"{VIP}/32")
     assert routes.locate(address.allocation_id) is None
     routes.associate(address.allocation_id, interface(cluster, "n1"), "")
-    assert set(cluster.world.leads_to("eip").values()) == {"n1"}, "a declared route is made again"
+    assert set(cluster.world.leads_to("eip").values()) == {"n1"}, "a tagged route is recreated"
 
 
-def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
+def test_prefix_list_moves_with_one_call_per_table(
     aws: EmbeddedAws, ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
-    def listed(name: str, *entries: str) -> str:
-        made = ec2.create_managed_prefix_list(
+    def create_prefix_list(name: str, *entries: str) -> str:
+        response = ec2.create_managed_prefix_list(
             PrefixListName=name,
             MaxEntries=9,
             AddressFamily="IPv4",
             Entries=[{"Cidr": entry} for entry in entries],
         )
-        found: str = made["PrefixList"]["PrefixListId"]
+        found: str = response["PrefixList"]["PrefixListId"]
         tag(ec2, tables(cluster)[0], f"eip-arbiter:route:{found}", f"{cluster.id} resource={name}")
         return found
 
     singles, ranges = (
-        listed("two", "10.99.0.11/32", "10.99.0.12/32"),
-        listed("wide", "10.99.0.0/16"),
+        create_prefix_list("two", "10.99.0.11/32", "10.99.0.12/32"),
+        create_prefix_list("wide", "10.99.0.0/16"),
     )
-    found = taken(routes, cluster)
+    found = tagged_addresses(routes, cluster)
     assert found[ranges].tag_errors == "prefix list entry 10.99.0.0/16 is not a single address"
     assert found[singles].tag_errors == ""
     since = time.monotonic()
@@ -136,33 +136,33 @@ def test_all_addresses_of_a_prefix_list_move_by_one_call_for_each_table(
     assert (change.destination, change.to_interface) == (singles, interface(cluster, "n2"))
 
 
-def test_the_doctor_is_told_who_reaches_the_address(
+def test_reachability_check_reports_untagged_missing_blackhole_and_unused_routes(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
-    def said() -> tuple[str, bool]:
+    def check_reachability() -> tuple[str, bool]:
         (found,) = routes.check_reachability(cluster.id)
         return found
 
     first, second, third = sorted(tables(cluster))
-    sentence, fine = said()
-    assert fine, sentence
-    ec2.delete_tags(Resources=[first], Tags=[{"Key": DECLARED}])
-    assert said() == (
+    message, is_ok = check_reachability()
+    assert is_ok, message
+    ec2.delete_tags(Resources=[first], Tags=[{"Key": ROUTE_TAG}])
+    assert check_reachability() == (
         f"the route to {VIP} in {first} has no route tag and will not be moved",
         False,
     )
     ec2.delete_route(RouteTableId=first, DestinationCidrBlock=f"{VIP}/32")
-    sentence, fine = said()
-    assert first in sentence
-    assert fine, "it may be meant so"
+    message, is_ok = check_reachability()
+    assert first in message
+    assert is_ok, "a table without the route may be intentional"
     ec2.stop_instances(InstanceIds=[cluster.instance("n1")])
-    assert said() == (
+    assert check_reachability() == (
         f"the route to {VIP} in {second}, {third} targets a stopped or terminated node",
         False,
     )
     for table in ec2.describe_route_tables(RouteTableIds=[second, third])["RouteTables"]:
         for association in table["Associations"]:
             ec2.disassociate_route_table(AssociationId=association["RouteTableAssociationId"])
-    sentence, fine = said()
-    assert sentence == f"{VIP} is unreachable because no subnet uses {second}, {third}"
-    assert not fine
+    message, is_ok = check_reachability()
+    assert message == f"{VIP} is unreachable because no subnet uses {second}, {third}"
+    assert not is_ok

@@ -1,4 +1,4 @@
-"""The two stores as a test takes them, and what it puts into them."""
+"""A common test interface to the memory store and the DynamoDB store, and test data for both."""
 
 from __future__ import annotations
 
@@ -28,21 +28,25 @@ from support import builders
 from lab.embedded.cloud import EmbeddedAws
 
 NOW = builders.NOW
-PATIENT = Config(read_timeout=30)
-"""As shipped, a call without a reply is sent once more; but a busy machine is no lost reply."""
+LONG_TIMEOUT_CONFIG = Config(read_timeout=30)
+"""The client retries a call that times out, so a busy machine must not cause a timeout."""
 Retried = Callable[[Callable[[], Any], Callable[[], Any]], Any]
 
 
 def nothing() -> None:
-    """What happens meanwhile if nothing does."""
+    """Do nothing between the two attempts of a retried write."""
 
 
 @dataclass
 class Subject:
-    """A store under test, how to read what nodes read, and how to let several act at once.
+    """A store under test, and the helpers that depend on its implementation.
 
-    `retried` makes a write whose reply is lost: the client sends it again, after something else
-    has happened meanwhile.
+    Attributes:
+        store: The store.
+        status: Reads a cluster's status as the nodes do.
+        at_once: Runs several functions concurrently.
+        retried: Runs a write whose response is lost. The second function runs before the client
+            sends the write again.
     """
 
     store: Store
@@ -59,7 +63,7 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
         endpoint_url=aws.endpoint_url,
         aws_access_key_id=access_key,
         aws_secret_access_key=secret,
-        config=DYNAMODB_CONFIG.merge(PATIENT),
+        config=DYNAMODB_CONFIG.merge(LONG_TIMEOUT_CONFIG),
     )
     table = aws.outputs["TableName"]
 
@@ -68,8 +72,8 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
         item = client.get_item(TableName=table, Key=key).get("Item")
         return read_status(item) if item else None
 
-    def at_once(works: list[Callable[[], Any]]) -> None:
-        threads = [threading.Thread(target=work) for work in works]
+    def at_once(tasks: list[Callable[[], Any]]) -> None:
+        threads = [threading.Thread(target=task) for task in tasks]
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -78,7 +82,7 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
     def retried(write: Callable[[], Any], meanwhile: Callable[[], Any] = nothing) -> Any:
         sent: list[Any] = []
 
-        def before_send(request: Any, **_more: Any) -> None:
+        def before_send(request: Any, **_kwargs: Any) -> None:
             sent.append(request)
             if len(sent) > 1:
                 client.meta.events.unregister("before-send.dynamodb.UpdateItem", before_send)
@@ -87,7 +91,7 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
         client.meta.events.register("before-send.dynamodb.UpdateItem", before_send)
         aws.faults.set("lost_reply", principal="contract", operation="UpdateItem", times=1)
         outcome = write()
-        assert len(sent) > 1, "it was sent once only"
+        assert len(sent) > 1, "the client did not retry the write"
         return outcome
 
     return Subject(DynamoDbStore(client, table), status, at_once, retried)
@@ -96,10 +100,10 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
 def in_memory() -> Subject:
     store = MemoryStore()
 
-    def one_by_one(works: list[Callable[[], Any]]) -> None:
-        # Each call of it is one step, so any order of them is what a race can be.
-        for work in works:
-            work()
+    def run_serially(tasks: list[Callable[[], Any]]) -> None:
+        # Each call to the memory store is atomic, so a race is equivalent to some serial order.
+        for task in tasks:
+            task()
 
     def retried(write: Callable[[], Any], meanwhile: Callable[[], Any] = nothing) -> Any:
         write()
@@ -107,7 +111,7 @@ def in_memory() -> Subject:
         with store.retried():
             return write()
 
-    return Subject(store, store.status, one_by_one, retried)
+    return Subject(store, store.status, run_serially, retried)
 
 
 def report(cluster_id: str, number: int = 1, **changes: Any) -> NodeReport:
@@ -119,13 +123,13 @@ def unheld(resource: str = "eip", index: int = 0) -> Address:
 
 
 def read(subject: Subject, cluster_id: str) -> ClusterState:
-    found = subject.store.read(cluster_id)
-    assert found is not None
-    return found
+    state = subject.store.read(cluster_id)
+    assert state is not None
+    return state
 
 
-def granted(snapshot: ClusterState, resource: str = "eip", **changes: Any) -> Address:
-    address = snapshot.addresses[resource]
+def granted(state: ClusterState, resource: str = "eip", **changes: Any) -> Address:
+    address = state.addresses[resource]
     moving = replace(
         address,
         holder=builders.N1,
@@ -137,11 +141,11 @@ def granted(snapshot: ClusterState, resource: str = "eip", **changes: Any) -> Ad
     return replace(moving, **changes)
 
 
-def line(snapshot: ClusterState, **changes: Any) -> HistoryEntry:
-    """The line of the next change of this state."""
+def line(state: ClusterState, **changes: Any) -> HistoryEntry:
+    """Build the history entry for the next change of this state."""
     entry = HistoryEntry(
-        snapshot.cluster_id,
-        snapshot.version + 1,
+        state.cluster_id,
+        state.version + 1,
         "eip",
         1,
         NOW,
@@ -154,9 +158,9 @@ def line(snapshot: ClusterState, **changes: Any) -> HistoryEntry:
     return replace(entry, **changes)
 
 
-def seen(snapshot: ClusterState) -> tuple[ReportVersion, ...]:
+def seen(state: ClusterState) -> tuple[ReportVersion, ...]:
     return tuple(
         ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
-        for node in snapshot.nodes.values()
+        for node in state.nodes.values()
         if node.report
     )

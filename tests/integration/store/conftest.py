@@ -1,4 +1,4 @@
-"""One embedded AWS for what is held to it, and either store to be held to the other."""
+"""Fixtures that run each test against both the memory store and the DynamoDB store."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def cluster_id(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def known(subject: Subject, cluster_id: str) -> ClusterState:
-    """Two nodes, two addresses, one report of each node."""
+    """Return the state of a cluster with two nodes, two addresses and one report per node."""
     addresses = (unheld(), unheld("vip", 1))
     for number in (1, 2):
         subject.store.register(cluster_id, builders.node(number, None), addresses)

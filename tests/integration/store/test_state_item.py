@@ -1,4 +1,4 @@
-"""An update keeps the table, so the item's format stays: the sample was written by version 0.2."""
+"""The state item's format must survive a stack update. Version 0.2 wrote the sample item."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from eip_arbiter.decision.models import (
 SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
 
 
-def test_an_item_of_the_version_before_is_read() -> None:
-    snapshot = shape.decode_state("web", json.loads(SAMPLE))
-    assert snapshot.addresses["eip"] == Address("eip", "eipalloc-1", "203.0.113.1")
-    vip = snapshot.addresses["vip"]
+def test_item_of_an_older_release_is_decoded() -> None:
+    state = shape.decode_state("web", json.loads(SAMPLE))
+    assert state.addresses["eip"] == Address("eip", "eipalloc-1", "203.0.113.1")
+    vip = state.addresses["vip"]
     assert (vip.denied_term, vip.term, vip.deadline_ms, vip.changed_at_ms) == (20, 21, 22, 23)
     assert (vip.private_ip_index, vip.require_address, vip.throttled) == (None, True, True)
     assert vip.request == FailoverRequest("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
-    assert snapshot.nodes["i-2"].ec2_event == InstanceStateEvent("stopped", 52, 53)
-    assert (snapshot.paused_by, snapshot.replaced_pause) == ("alice", "bob")
+    assert state.nodes["i-2"].ec2_event == InstanceStateEvent("stopped", 52, 53)
+    assert (state.paused_by, state.replaced_pause) == ("alice", "bob")
 
 
-def test_it_is_written_as_it_was_but_for_what_is_gone() -> None:
+def test_item_is_encoded_as_before_except_for_changed_keys() -> None:
     item = json.loads(SAMPLE)
-    snapshot = shape.decode_state("web", item)
+    state = shape.decode_state("web", item)
     del item["a"]["vip"]["gf"], item["a"]["vip"]["mv"]
     item["a"]["vip"]["tu"] = True
-    written = shape.encode_state_for_nodes(snapshot)
+    written = shape.encode_state_for_nodes(state)
     assert written == {name: item[name] for name in written}
-    assert {str(line.version): shape.encode_outbox_entry(line) for line in snapshot.outbox} == item[
+    assert {str(entry.version): shape.encode_outbox_entry(entry) for entry in state.outbox} == item[
         "x"
     ]
 

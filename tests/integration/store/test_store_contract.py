@@ -1,7 +1,7 @@
-"""One suite for both stores: what the memory store promises is what DynamoDB does.
+"""Contract tests that the memory store and the DynamoDB store must both pass.
 
-The simulation rests on the memory store; here it is held to the shipped store on the embedded AWS.
-The other `test_store_*` modules do the same.
+The simulation depends on the memory store, so these tests check that it behaves like the shipped
+store on the AWS emulator. The other `test_store_*` modules do the same.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from support.builders import refused
 from support.writes import write_address, write_pause
 
 
-def test_an_unknown_cluster_is_not_there(subject: Subject, cluster_id: str) -> None:
+def test_unknown_cluster_has_no_state(subject: Subject, cluster_id: str) -> None:
     assert subject.store.read(cluster_id) is None
     assert subject.status(cluster_id) is None
     assert isinstance(subject.store.record_report(report(cluster_id), NOW), Unregistered)
@@ -46,23 +46,25 @@ def test_an_unknown_cluster_is_not_there(subject: Subject, cluster_id: str) -> N
 
 
 @pytest.mark.usefixtures("known")
-def test_a_node_that_is_not_registered_is_told_so(subject: Subject, cluster_id: str) -> None:
+def test_report_from_an_unregistered_node_returns_unregistered(
+    subject: Subject, cluster_id: str
+) -> None:
     outcome = subject.store.record_report(report(cluster_id, 3), NOW)
     assert isinstance(outcome, Unregistered)
 
 
 @pytest.mark.parametrize(
-    ("incarnation", "seq", "taken"),
+    ("incarnation", "seq", "accepted"),
     [(1, 2, True), (2, 0, True), (1, 1, False), (1, 0, False), (0, 9, False)],
 )
 @pytest.mark.usefixtures("known")
-def test_only_a_newer_report_is_taken(
-    subject: Subject, cluster_id: str, incarnation: int, seq: int, taken: bool
+def test_only_a_newer_report_is_accepted(
+    subject: Subject, cluster_id: str, incarnation: int, seq: int, accepted: bool
 ) -> None:
     outcome = subject.store.record_report(
         report(cluster_id, incarnation=incarnation, seq=seq), NOW + 5
     )
-    if taken:
+    if accepted:
         assert isinstance(outcome, Committed)
         newest = outcome.state.nodes[builders.N1].report
         assert newest is not None
@@ -75,29 +77,29 @@ def test_only_a_newer_report_is_taken(
         assert outcome == StaleReport(1, 1)
 
 
-@pytest.mark.parametrize("late_ms", [0, 43_210])
+@pytest.mark.parametrize("delay_ms", [0, 43_210])
 @pytest.mark.usefixtures("known")
-def test_it_is_kept_how_late_a_report_came(subject: Subject, cluster_id: str, late_ms: int) -> None:
-    outcome = subject.store.record_report(report(cluster_id, seq=2), NOW + 5, late_ms)
+def test_report_delay_is_stored(subject: Subject, cluster_id: str, delay_ms: int) -> None:
+    outcome = subject.store.record_report(report(cluster_id, seq=2), NOW + 5, delay_ms)
     read = subject.store.read(cluster_id)
     assert isinstance(outcome, Committed)
     assert read is not None
-    for snapshot in (outcome.state, read):
-        newest = snapshot.nodes[builders.N1].report
+    for cluster_state in (outcome.state, read):
+        newest = cluster_state.nodes[builders.N1].report
         assert newest is not None
-        assert (newest.delay_ms, newest.sent_at_ms) == (late_ms, NOW + 5 - late_ms)
+        assert (newest.delay_ms, newest.sent_at_ms) == (delay_ms, NOW + 5 - delay_ms)
 
 
 @pytest.mark.usefixtures("known")
-def test_an_alarm_begins_once_and_ends(subject: Subject, cluster_id: str) -> None:
-    begins = []
+def test_challenge_keeps_its_start_time_until_it_ends(subject: Subject, cluster_id: str) -> None:
+    start_times = []
     for seq, lost in ((2, ("n2",)), (3, ("n2",)), (4, ()), (5, ("n2",))):
         subject.store.record_report(report(cluster_id, seq=seq, lost=lost), NOW + seq)
-        begins.append(read(subject, cluster_id).nodes[builders.N1].challenge_since_ms)
-    assert begins == [NOW + 2, NOW + 2, None, NOW + 5]
+        start_times.append(read(subject, cluster_id).nodes[builders.N1].challenge_since_ms)
+    assert start_times == [NOW + 2, NOW + 2, None, NOW + 5]
 
 
-def test_a_report_changes_no_version_and_a_commit_does(
+def test_commit_raises_the_version_and_a_report_does_not(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
@@ -109,29 +111,29 @@ def test_a_report_changes_no_version_and_a_commit_does(
     assert outcome.state.addresses["vip"] == known.addresses["vip"]
 
 
-def test_a_commit_is_lost_to_another_commit(subject: Subject, known: ClusterState) -> None:
+def test_commit_conflicts_with_another_commit(subject: Subject, known: ClusterState) -> None:
     write_address(subject.store, known, granted(known, "vip"))
     assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
 
 
-def test_a_commit_is_lost_to_a_newer_report_it_rested_on(
+def test_commit_conflicts_when_a_report_that_it_depends_on_was_replaced(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, 2, seq=2), NOW)
     assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
-    on_the_other = tuple(s for s in seen(known) if s.instance_id == builders.N1)
-    assert isinstance(write_address(subject.store, known, granted(known), on_the_other), Committed)
+    n1_versions = tuple(s for s in seen(known) if s.instance_id == builders.N1)
+    assert isinstance(write_address(subject.store, known, granted(known), n1_versions), Committed)
 
 
-def test_a_settlement_keeps_an_order_that_came_meanwhile(
+def test_confirm_move_keeps_a_concurrent_failover_request(
     subject: Subject, known: ClusterState
 ) -> None:
     moving = write_address(subject.store, known, granted(known))
     assert isinstance(moving, Committed)
-    order = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
+    request = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
     address = moving.state.addresses["eip"]
-    ordered = write_address(subject.store, moving.state, replace(address, request=order))
-    assert isinstance(ordered, Committed)
+    requested = write_address(subject.store, moving.state, replace(address, request=request))
+    assert isinstance(requested, Committed)
     settled = replace(
         address,
         phase=Phase.SETTLED,
@@ -141,11 +143,11 @@ def test_a_settlement_keeps_an_order_that_came_meanwhile(
     )
     outcome = subject.store.confirm_move(moving.state, settled)
     assert isinstance(outcome, Committed)
-    assert outcome.state.addresses["eip"] == replace(settled, request=order)
+    assert outcome.state.addresses["eip"] == replace(settled, request=request)
     assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
 
 
-def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
+def test_confirm_move_conflicts_when_another_invocation_resumed_the_move(
     subject: Subject, known: ClusterState
 ) -> None:
     moving = write_address(subject.store, known, granted(known))
@@ -159,18 +161,18 @@ def test_a_settlement_of_a_move_that_somebody_else_has_taken_over_is_lost(
     assert isinstance(subject.store.confirm_move(resumed.state, settled), Committed)
 
 
-def test_a_settlement_ends_the_throttling(subject: Subject, known: ClusterState) -> None:
-    waits = replace(granted(known), throttled=True)
-    outcome = write_address(subject.store, known, waits)
+def test_confirm_move_clears_the_throttled_flag(subject: Subject, known: ClusterState) -> None:
+    throttled = replace(granted(known), throttled=True)
+    outcome = write_address(subject.store, known, throttled)
     assert isinstance(outcome, Committed)
     assert outcome.state.addresses["eip"].throttled
-    settled = replace(waits, phase=Phase.SETTLED, throttled=False)
+    settled = replace(throttled, phase=Phase.SETTLED, throttled=False)
     after = subject.store.confirm_move(outcome.state, settled)
     assert isinstance(after, Committed)
     assert after.state.addresses["eip"].throttled is False
 
 
-def test_a_settlement_of_a_former_term_or_move_is_lost(
+def test_confirm_move_conflicts_for_an_earlier_term_or_move(
     subject: Subject, known: ClusterState
 ) -> None:
     first = write_address(subject.store, known, granted(known))
@@ -180,13 +182,13 @@ def test_a_settlement_of_a_former_term_or_move_is_lost(
     assert isinstance(second, Committed)
     settled = replace(address, phase=Phase.SETTLED)
     assert isinstance(subject.store.confirm_move(first.state, settled), Conflict)
-    # A move for a changed tag keeps the term, so the time of the change tells the two apart.
+    # A move for a changed tag keeps the term, so only the change time distinguishes the moves.
     later = replace(address, term=2, changed_at_ms=NOW + 1)
     write_address(subject.store, second.state, later)
     assert isinstance(subject.store.confirm_move(second.state, replace(settled, term=2)), Conflict)
 
 
-def test_a_node_that_registers_again_keeps_its_reports_and_the_grant(
+def test_repeated_registration_keeps_the_report_and_the_grant(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     write_address(subject.store, known, granted(known))
@@ -195,25 +197,26 @@ def test_a_node_that_registers_again_keeps_its_reports_and_the_grant(
     subject.store.register(cluster_id, node, (unheld(), unheld("third", 2)))
     after = read(subject, cluster_id)
     assert after.version == before.version + 1
-    assert after.addresses == before.addresses, "of two that register first, one names them"
+    assert after.addresses == before.addresses, "only the first registration sets the addresses"
     assert after.nodes[builders.N1] == replace(node, report=before.nodes[builders.N1].report)
 
 
 @pytest.mark.usefixtures("known")
-def test_ec2s_newest_word_stands(subject: Subject, cluster_id: str) -> None:
-    said = (("stopping", 2), ("pending", 1), ("stopped", 2), ("stopping", 2))  # in one second
-    for state, after_ms in said:
+def test_newest_instance_state_event_is_kept(subject: Subject, cluster_id: str) -> None:
+    # All events occur within one second.
+    events = (("stopping", 2), ("pending", 1), ("stopped", 2), ("stopping", 2))
+    for state, after_ms in events:
         subject.store.record_instance_state(builders.N1, state, NOW + after_ms)
-    # Both stores in one table: another test's cluster may have this instance by now.
-    snapshot = subject.store.record_instance_state(builders.N1, "late", NOW)
-    assert snapshot is not None
-    evidence = snapshot.nodes[builders.N1].ec2_event
-    assert evidence is not None
-    assert (evidence.state, evidence.at_ms, evidence.incarnation) == ("stopped", NOW + 2, 1)
+    # The tests share one table, so this instance may belong to another test's cluster by now.
+    cluster_state = subject.store.record_instance_state(builders.N1, "late", NOW)
+    assert cluster_state is not None
+    event = cluster_state.nodes[builders.N1].ec2_event
+    assert event is not None
+    assert (event.state, event.at_ms, event.incarnation) == ("stopped", NOW + 2, 1)
     assert cluster_id
 
 
-def test_a_pause_is_lost_to_a_commit_and_kept_by_what_follows(
+def test_pause_conflicts_with_another_commit_and_survives_later_writes(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     paused = write_pause(subject.store, known, NOW + 60_000)
@@ -224,23 +227,23 @@ def test_a_pause_is_lost_to_a_commit_and_kept_by_what_follows(
     assert read(subject, cluster_id).paused_until_ms == NOW + 60_000
 
 
-def test_what_is_said_of_a_pause_lasts_as_long_as_it_and_no_longer(
+def test_pause_details_are_replaced_and_cleared_with_the_pause(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
-    def said() -> tuple[str, str]:
-        now = read(subject, cluster_id)
-        return now.paused_by, now.replaced_pause
+    def pause_details() -> tuple[str, str]:
+        state = read(subject, cluster_id)
+        return state.paused_by, state.replaced_pause
 
     subject.store.write(known, known.with_pause(NOW + 1, "by alice: kernel", "until noon"))
-    assert said() == ("by alice: kernel", "until noon")
+    assert pause_details() == ("by alice: kernel", "until noon")
     paused = read(subject, cluster_id)
     subject.store.write(paused, paused.with_pause(NOW + 2, "by bob"))
-    assert said() == ("by bob", "")
+    assert pause_details() == ("by bob", "")
     write_pause(subject.store, read(subject, cluster_id), 0)
-    assert said() == ("", "")
+    assert pause_details() == ("", "")
 
 
-def test_nodes_read_the_same_of_both(
+def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     address = granted(
@@ -266,7 +269,7 @@ def test_nodes_read_the_same_of_both(
 
 
 @pytest.mark.parametrize("count", [2, 10])
-def test_of_racing_commits_one_wins(
+def test_exactly_one_concurrent_commit_succeeds(
     subject: Subject, cluster_id: str, known: ClusterState, count: int
 ) -> None:
     outcomes: list[Any] = []
@@ -278,28 +281,30 @@ def test_of_racing_commits_one_wins(
         )
 
     subject.at_once([commit(number) for number in range(count)])
-    won = [address for address, outcome in outcomes if isinstance(outcome, Committed)]
-    assert len(won) == 1
+    winners = [address for address, outcome in outcomes if isinstance(outcome, Committed)]
+    assert len(winners) == 1
     assert len(outcomes) == count
-    assert read(subject, cluster_id).addresses["eip"] == won[0]
+    assert read(subject, cluster_id).addresses["eip"] == winners[0]
 
 
 @pytest.mark.parametrize("count", [2, 10])
 @pytest.mark.usefixtures("known")
-def test_of_racing_reports_the_newest_stays(subject: Subject, cluster_id: str, count: int) -> None:
-    order = random.Random(count).sample(range(2, 2 + count), count)  # noqa: S311 - no secret
+def test_newest_of_concurrent_reports_is_kept(
+    subject: Subject, cluster_id: str, count: int
+) -> None:
+    seqs = random.Random(count).sample(range(2, 2 + count), count)  # noqa: S311 - not a secret
     subject.at_once(
         [
             lambda seq=seq: subject.store.record_report(report(cluster_id, seq=seq), NOW + seq)  # type: ignore[misc]
-            for seq in order
+            for seq in seqs
         ]
     )
     newest = read(subject, cluster_id).nodes[builders.N1].report
     assert newest is not None
-    assert newest.seq == max(order)
+    assert newest.seq == max(seqs)
 
 
-def test_addresses_are_written_anew_all_at_once_unless_somebody_was_faster(
+def test_write_replaces_all_addresses_unless_the_version_changed(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     renamed = {"other": replace(known.addresses["eip"], resource="other", term=4)}
@@ -313,7 +318,7 @@ def test_addresses_are_written_anew_all_at_once_unless_somebody_was_faster(
     assert isinstance(old, Conflict)
 
 
-def test_a_registration_says_where_the_instance_was_before(
+def test_registration_returns_the_previous_cluster_of_the_instance(
     subject: Subject, cluster_id: str
 ) -> None:
     node = replace(builders.node(1, None), instance_id=f"i-{abs(hash(cluster_id)):x}")

@@ -1,6 +1,6 @@
-"""Both stores through the same random steps: whatever they answer must be the same."""
+"""The memory store and the DynamoDB store return the same results for the same random steps."""
 
-# ruff: noqa: S311 - a run must be repeatable, nothing is secret
+# ruff: noqa: S311 - runs must be repeatable, and no value is a secret
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from lab.embedded.cloud import EmbeddedAws
 
 pytestmark = pytest.mark.long
 
-STEPS = {
+STEP_WEIGHTS = {
     "record": 4,
     "state": 4,
     "register": 3,
@@ -50,56 +50,57 @@ STEPS = {
     "read": 1,
     "history": 1,
 }
-"""How often each is taken, so that most of them find what they are about."""
-RETRIED = ("record", "commit", "settle", "pause", "forget")
-"""Steps of one conditional write, which the client may have to send twice."""
+"""The weight of each step, chosen so that most steps find the data that they act on."""
+RETRIED_STEPS = ("record", "commit", "settle", "pause", "forget")
+"""The steps that consist of one conditional write, which the client may have to retry."""
 
 
-class Twins:
-    """Both stores through the same random steps; whatever they answer must be the same."""
+class StorePair:
+    """Applies the same random steps to two stores, and asserts that the results are equal."""
 
-    def __init__(self, one: Subject, other: Subject, seed: int) -> None:
-        self.subjects = one, other
+    def __init__(self, first: Subject, second: Subject, seed: int) -> None:
+        self.subjects = first, second
         self.cluster_id, self.rng = f"twins-{seed}", random.Random(seed)
-        # An instance points to one cluster, and all tests share a table: each seed has its own.
+        # An instance belongs to one cluster and all tests share a table, so each seed uses its own
+        # instance IDs.
         self._first = 16 * (seed + 64)
-        self.old: list[ClusterState] = []
+        self.states: list[ClusterState] = []
         self.at_ms = NOW
 
     def step(self) -> None:
         rng = self.rng
         self.at_ms += rng.randint(0, 3)
         number = rng.randint(1, 3)
-        (name,) = rng.choices(list(STEPS), list(STEPS.values()))
-        retried = name in RETRIED and rng.random() < 0.2
-        answers = [self._answer(subject, name, number, retried) for subject in self.subjects]
+        (name,) = rng.choices(list(STEP_WEIGHTS), list(STEP_WEIGHTS.values()))
+        retried = name in RETRIED_STEPS and rng.random() < 0.2
+        results = [self._run_step(subject, name, number, retried) for subject in self.subjects]
         rng.random()
-        assert answers[0] == answers[1], name
-        snapshot = getattr(answers[0], "state", answers[0])
-        if isinstance(snapshot, ClusterState):
-            self.old.append(snapshot)
+        assert results[0] == results[1], name
+        state = getattr(results[0], "state", results[0])
+        if isinstance(state, ClusterState):
+            self.states.append(state)
 
-    def _answer(self, subject: Subject, name: str, number: int, retried: bool) -> Any:
-        state = self.rng.getstate()
+    def _run_step(self, subject: Subject, name: str, number: int, retried: bool) -> Any:
+        rng_state = self.rng.getstate()
 
         def act() -> Any:
-            return getattr(self, name)(subject.store, number, state)
+            return getattr(self, name)(subject.store, number, rng_state)
 
-        return subject.retried(act, nothing) if retried and self.old else act()
+        return subject.retried(act, nothing) if retried and self.states else act()
 
-    def _again(self, state: Any) -> random.Random:
+    def _restore_rng(self, rng_state: Any) -> random.Random:
         rng = random.Random()
-        rng.setstate(state)
+        rng.setstate(rng_state)
         return rng
 
-    def _old(self, rng: random.Random) -> ClusterState | None:
-        if not self.old:
+    def _pick_state(self, rng: random.Random) -> ClusterState | None:
+        if not self.states:
             return None
-        return self.old[-1] if rng.random() < 0.6 else rng.choice(self.old[-6:])
+        return self.states[-1] if rng.random() < 0.6 else rng.choice(self.states[-6:])
 
-    def record(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
-        said = report(
+    def record(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
+        node_report = report(
             self.cluster_id,
             number,
             seq=rng.randint(0, 12),
@@ -109,22 +110,22 @@ class Twins:
             state=rng.choice(("started", "starting", "stopped", "failed")),
             public_ips=rng.choice((None, (), ("203.0.113.1",))),
         )
-        said = replace(said, instance_id=self._instance(number))
-        return store.record_report(said, self.at_ms, rng.choice((0, 40_000)))
+        node_report = replace(node_report, instance_id=self._instance(number))
+        return store.record_report(node_report, self.at_ms, rng.choice((0, 40_000)))
 
-    def state(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
+    def state(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
         return store.record_instance_state(
             self._instance(number),
             rng.choice(SHUTDOWN_STATES),
-            (self.at_ms // 1000 - rng.randint(0, 1)) * 1000,  # EC2's events tell whole seconds
+            (self.at_ms // 1000 - rng.randint(0, 1)) * 1000,  # EC2's event times are whole seconds.
         )
 
     def _instance(self, number: int) -> str:
         return builders.instance_id(self._first + number)
 
-    def register(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
+    def register(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
         node = replace(
             builders.node(number, None),
             instance_id=self._instance(number),
@@ -135,27 +136,27 @@ class Twins:
         store.register(self.cluster_id, node, addresses)
         return store.read(self.cluster_id)
 
-    def sync_addresses(self, store: Store, number: int, state: Any) -> Any:
-        snapshot = self._old(self._again(state))
-        if snapshot is None:
+    def sync_addresses(self, store: Store, number: int, rng_state: Any) -> Any:
+        state = self._pick_state(self._restore_rng(rng_state))
+        if state is None:
             return None
-        turned = {
+        updated = {
             resource: replace(address, private_ip_index=number % 2)
-            for resource, address in snapshot.addresses.items()
+            for resource, address in state.addresses.items()
         }
-        return store.write(snapshot, replace(snapshot, addresses=turned))
+        return store.write(state, replace(state, addresses=updated))
 
-    def commit(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
-        snapshot = self._old(rng)
-        if snapshot is None:
+    def commit(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
+        state = self._pick_state(rng)
+        if state is None:
             return None
-        resource = rng.choice(sorted(snapshot.addresses))
+        resource = rng.choice(sorted(state.addresses))
         holder = rng.choice((None, self._instance(number)))
         address = replace(
-            snapshot.addresses[resource],
+            state.addresses[resource],
             holder=holder,
-            term=snapshot.addresses[resource].term + rng.randint(0, 1),
+            term=state.addresses[resource].term + rng.randint(0, 1),
             phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED))
             if holder
             else Phase.SETTLED,
@@ -169,28 +170,28 @@ class Twins:
             ),
             ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )
-        rested_on = rng.choice(((), seen(snapshot)))
-        entry = self._line(snapshot, rng)
-        after = snapshot.with_addresses(address).without_entries(self._told(rng))
-        return store.write(snapshot, after, rested_on, entry)
+        report_versions = rng.choice(((), seen(state)))
+        entry = self._maybe_entry(state, rng)
+        after = state.with_addresses(address).without_entries(self._pick_flushed(rng))
+        return store.write(state, after, report_versions, entry)
 
-    def _line(self, snapshot: ClusterState, rng: random.Random) -> HistoryEntry | None:
-        return line(snapshot, at_ms=self.at_ms) if rng.random() < 0.7 else None
+    def _maybe_entry(self, state: ClusterState, rng: random.Random) -> HistoryEntry | None:
+        return line(state, at_ms=self.at_ms) if rng.random() < 0.7 else None
 
-    def _told(self, rng: random.Random) -> list[int]:
-        """Lines that wait, of which some wait no longer."""
-        waiting = self.old[-1].outbox if self.old else ()
-        return [entry.version for entry in waiting if rng.random() < 0.5]
+    def _pick_flushed(self, rng: random.Random) -> list[int]:
+        """Pick random outbox entries to treat as flushed, and return their versions."""
+        outbox = self.states[-1].outbox if self.states else ()
+        return [entry.version for entry in outbox if rng.random() < 0.5]
 
-    def settle(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
-        snapshot = self._old(rng)
-        if snapshot is None:
+    def settle(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
+        state = self._pick_state(rng)
+        if state is None:
             return None
-        address = snapshot.addresses[rng.choice(sorted(snapshot.addresses))]
+        address = state.addresses[rng.choice(sorted(state.addresses))]
         association = rng.choice((None, f"eipassoc-{number}"))
         return store.confirm_move(
-            snapshot,
+            state,
             replace(
                 address,
                 phase=Phase.SETTLED,
@@ -198,33 +199,33 @@ class Twins:
                 interface_id=association and f"eni-{number}",
                 changed_at_ms=self.at_ms,
             ),
-            self._told(rng),
+            self._pick_flushed(rng),
         )
 
-    def pause(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
-        snapshot = self._old(rng)
-        if snapshot is None:
+    def pause(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
+        state = self._pick_state(rng)
+        if state is None:
             return None
-        return write_pause(store, snapshot, self.at_ms * (number % 2), self._line(snapshot, rng))
+        return write_pause(store, state, self.at_ms * (number % 2), self._maybe_entry(state, rng))
 
-    def forget(self, store: Store, number: int, state: Any) -> Any:
-        rng = self._again(state)
-        snapshot = self._old(rng)
-        return snapshot and remove_nodes(
-            store, snapshot, (self._instance(number),), self._line(snapshot, rng)
+    def forget(self, store: Store, number: int, rng_state: Any) -> Any:
+        rng = self._restore_rng(rng_state)
+        state = self._pick_state(rng)
+        return state and remove_nodes(
+            store, state, (self._instance(number),), self._maybe_entry(state, rng)
         )
 
-    def tell(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002
-        told = self._told(self._again(state))
-        if told:
-            store.remove_from_outbox(self.cluster_id, told)
+    def tell(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
+        flushed = self._pick_flushed(self._restore_rng(rng_state))
+        if flushed:
+            store.remove_from_outbox(self.cluster_id, flushed)
         return store.read(self.cluster_id)
 
-    def read(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002
+    def read(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
         return store.read(self.cluster_id)
 
-    def history(self, store: Store, number: int, state: Any) -> Any:  # noqa: ARG002
+    def history(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
         store.append_history(
             HistoryEntry(self.cluster_id, 1, "eip", number, NOW, "grant", "a sentence", "{}")
         )
@@ -232,8 +233,8 @@ class Twins:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_both_stores_answer_every_step_the_same(aws: EmbeddedAws, seed: int) -> None:
-    twins = Twins(in_memory(), in_dynamodb(aws), seed)
+def test_both_stores_return_the_same_result_for_every_step(aws: EmbeddedAws, seed: int) -> None:
+    pair = StorePair(in_memory(), in_dynamodb(aws), seed)
     for _ in range(90):
-        twins.step()
-    assert len({type(answer) for answer in twins.old}) == 1
+        pair.step()
+    assert len({type(state) for state in pair.states}) == 1

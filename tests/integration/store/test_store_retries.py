@@ -1,4 +1,4 @@
-"""Either store: lines of history that wait, and writes that the client sends twice."""
+"""The outbox in both stores, and writes that the client retries."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from support.writes import remove_nodes, write_address, write_pause
 pytestmark = pytest.mark.long
 
 
-def test_a_line_waits_from_its_commit_until_it_was_told(
+def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     moving = write_address(subject.store, known, granted(known), (), line(known))
@@ -46,27 +46,31 @@ def test_a_line_waits_from_its_commit_until_it_was_told(
     settled = subject.store.confirm_move(paused.state, address, [known.version + 1])
     assert isinstance(settled, Committed)
     assert settled.state.outbox == both[1:]
-    subject.store.remove_from_outbox(cluster_id, [line.version for line in both])
-    left = read(subject, cluster_id)
-    assert (left.outbox, left.version) == ((), settled.state.version)
-    again = write_address(subject.store, left, granted(left), (), line(left))
+    subject.store.remove_from_outbox(cluster_id, [entry.version for entry in both])
+    flushed_state = read(subject, cluster_id)
+    assert (flushed_state.outbox, flushed_state.version) == ((), settled.state.version)
+    again = write_address(
+        subject.store, flushed_state, granted(flushed_state), (), line(flushed_state)
+    )
     assert isinstance(again, Committed)
-    assert again.state.outbox == (line(left),)
+    assert again.state.outbox == (line(flushed_state),)
     subject.store.remove_from_outbox(f"{cluster_id}-unknown", [1])
 
 
-def test_a_write_that_lost_leaves_no_line(
+def test_conflicting_write_adds_no_outbox_entry(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     write_pause(subject.store, known, NOW)
-    for write in writes(subject, known, told=True).values():
+    for write in build_writes(subject, known, with_entry=True).values():
         assert write() == Conflict()
     assert read(subject, cluster_id).outbox == ()
 
 
-def writes(subject: Subject, known: ClusterState, *, told: bool) -> dict[str, Callable[[], Any]]:
-    """Every change on a version, with a line of history or without."""
-    entry = line(known) if told else None
+def build_writes(
+    subject: Subject, known: ClusterState, *, with_entry: bool
+) -> dict[str, Callable[[], Any]]:
+    """Return each kind of versioned write by name, with or without a history entry."""
+    entry = line(known) if with_entry else None
     return {
         "commit": lambda: write_address(subject.store, known, granted(known), seen(known), entry),
         "pause": lambda: write_pause(subject.store, known, NOW + 60_000, entry),
@@ -75,58 +79,64 @@ def writes(subject: Subject, known: ClusterState, *, told: bool) -> dict[str, Ca
     }
 
 
-@pytest.mark.parametrize("told", [True, False], ids=["with a line", "without"])
+@pytest.mark.parametrize("with_entry", [True, False], ids=["with entry", "without entry"])
 @pytest.mark.parametrize("name", ["commit", "pause", "resume", "forget"])
-class TestTheClientsOwnRetry:
-    """A write whose reply was lost is sent again by the client, and meets its own success."""
+class TestClientRetry:
+    """The client retries a write whose response was lost, although the write had succeeded."""
 
-    def test_finds_that_it_was_done(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, told: bool
+    def test_recognizes_its_own_commit(
+        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
     ) -> None:
-        outcome = subject.retried(writes(subject, known, told=told)[name], nothing)
+        outcome = subject.retried(
+            build_writes(subject, known, with_entry=with_entry)[name], nothing
+        )
         assert isinstance(outcome, Committed)
         assert outcome.state == read(subject, cluster_id)
         assert outcome.state.version == known.version + 1
-        assert writes(subject, known, told=told)[name]() == Conflict(), "nobody else did it"
+        assert build_writes(subject, known, with_entry=with_entry)[name]() == Conflict(), (
+            "a new call is not a retry"
+        )
 
-    def test_finds_a_report_that_came_meanwhile(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, told: bool
+    def test_recognizes_its_own_commit_after_a_concurrent_report(
+        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
     ) -> None:
         newer = report(cluster_id, 1, seq=9)
         outcome = subject.retried(
-            writes(subject, known, told=told)[name],
+            build_writes(subject, known, with_entry=with_entry)[name],
             lambda: subject.store.record_report(newer, NOW),
         )
         assert isinstance(outcome, Committed)
 
-    def test_is_not_sure_once_others_wrote(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, told: bool
+    def test_outcome_is_uncertain_after_other_writes_unless_its_entry_identifies_it(
+        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
     ) -> None:
-        def others() -> None:
-            now = read(subject, cluster_id)
-            address = replace(granted(now), term=7)
-            after = write_address(subject.store, now, address)
+        def write_concurrently() -> None:
+            state = read(subject, cluster_id)
+            address = replace(granted(state), term=7)
+            after = write_address(subject.store, state, address)
             assert isinstance(after, Committed)
             write_pause(subject.store, after.state, NOW + 77)
 
-        outcome = subject.retried(writes(subject, known, told=told)[name], others)
-        known_by_its_line = told and name == "forget"
-        if known_by_its_line:
+        outcome = subject.retried(
+            build_writes(subject, known, with_entry=with_entry)[name], write_concurrently
+        )
+        identified_by_entry = with_entry and name == "forget"
+        if identified_by_entry:
             assert isinstance(outcome, Committed)
         else:
             assert outcome == Conflict(may_have_committed=True)
 
 
-def test_what_somebody_else_wrote_is_not_taken_for_a_retrys_own(
+def test_retry_does_not_mistake_another_write_for_its_own(
     subject: Subject, known: ClusterState
 ) -> None:
     other = write_pause(
         subject.store, known, NOW + 60_000, line(known, rule="pause", message="by bob")
     )
     assert isinstance(other, Committed)
-    mine = line(known, rule="pause", message="by alice")
+    own_entry = line(known, rule="pause", message="by alice")
     outcome = subject.retried(
-        lambda: write_pause(subject.store, known, NOW + 60_000, mine), nothing
+        lambda: write_pause(subject.store, known, NOW + 60_000, own_entry), nothing
     )
     assert outcome == Conflict()
 
@@ -139,28 +149,26 @@ def test_retried_write_without_a_difference_conflicts_with_another_write(
 
 
 @pytest.mark.usefixtures("known")
-def test_a_report_that_the_client_sends_twice_is_recorded(
-    subject: Subject, cluster_id: str
-) -> None:
-    said = report(cluster_id, seq=2)
-    outcome = subject.retried(lambda: subject.store.record_report(said, NOW + 5, 7), nothing)
+def test_retried_report_is_recorded(subject: Subject, cluster_id: str) -> None:
+    node_report = report(cluster_id, seq=2)
+    outcome = subject.retried(lambda: subject.store.record_report(node_report, NOW + 5, 7), nothing)
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
-    doubled = subject.retried(lambda: subject.store.record_report(said, NOW + 6, 8), nothing)
-    assert doubled == StaleReport(1, 2), "another delivery is another write"
+    duplicate = subject.retried(
+        lambda: subject.store.record_report(node_report, NOW + 6, 8), nothing
+    )
+    assert duplicate == StaleReport(1, 2), "a second delivery is a separate write"
 
 
-def test_a_settlement_that_the_client_sends_twice_is_done(
-    subject: Subject, known: ClusterState
-) -> None:
+def test_retried_confirm_move_is_committed(subject: Subject, known: ClusterState) -> None:
     moving = write_address(subject.store, known, granted(known), (), line(known))
     assert isinstance(moving, Committed)
     settled = replace(
         granted(known), phase=Phase.SETTLED, association_id="eipassoc-1", changed_at_ms=NOW + 3
     )
-    told = [known.version + 1]
+    flushed = [known.version + 1]
     outcome = subject.retried(
-        lambda: subject.store.confirm_move(moving.state, settled, told), nothing
+        lambda: subject.store.confirm_move(moving.state, settled, flushed), nothing
     )
     assert isinstance(outcome, Committed)
     assert outcome.state.addresses["eip"] == settled

@@ -1,4 +1,4 @@
-"""Either store: who is forgotten, and what is known of them afterwards."""
+"""Node removal in both stores, and the tombstones that removed nodes leave behind."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from support import builders
 from support.writes import remove_nodes, write_address
 
 
-def test_a_node_that_is_forgotten_leaves_nothing_but_what_others_said(
+def test_removal_deletes_the_node_and_keeps_other_nodes_and_addresses(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
@@ -43,7 +43,7 @@ def test_a_node_that_is_forgotten_leaves_nothing_but_what_others_said(
     assert isinstance(remove_nodes(subject.store, before, (builders.N2,)), Conflict)
 
 
-def test_who_comes_back_after_it_was_forgotten_is_not_heard_with_an_older_word(
+def test_old_report_is_stale_after_a_removed_node_registers_again(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     node = replace(known.nodes[builders.N1], report=None)
@@ -53,20 +53,20 @@ def test_who_comes_back_after_it_was_forgotten_is_not_heard_with_an_older_word(
     )
     subject.store.register(cluster_id, node, ())
     assert read(subject, cluster_id).nodes[builders.N1].report is None
-    meanwhile = remove_nodes(subject.store, read(subject, cluster_id), (builders.N2,))
-    assert isinstance(meanwhile, Committed)
+    other_removal = remove_nodes(subject.store, read(subject, cluster_id), (builders.N2,))
+    assert isinstance(other_removal, Committed)
     for late in (4, 5):
         outcome = subject.store.record_report(report(cluster_id, seq=late), NOW + 1)
         assert outcome == StaleReport(1, 5)
     newer = subject.store.record_report(report(cluster_id, seq=6), NOW + 1)
     assert isinstance(newer, Committed)
-    again = remove_nodes(subject.store, newer.state, (builders.N1,))
-    assert isinstance(again, Committed)
-    assert again.state.tombstones[builders.N1].seq == 6
-    assert again.state == read(subject, cluster_id)
+    second_removal = remove_nodes(subject.store, newer.state, (builders.N1,))
+    assert isinstance(second_removal, Committed)
+    assert second_removal.state.tombstones[builders.N1].seq == 6
+    assert second_removal.state == read(subject, cluster_id)
 
 
-def test_nobody_is_forgotten_who_has_said_more_meanwhile(
+def test_removal_conflicts_with_a_newer_report_from_the_node(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
@@ -74,22 +74,22 @@ def test_nobody_is_forgotten_who_has_said_more_meanwhile(
 
 
 @pytest.mark.usefixtures("known")
-def test_only_the_last_ones_that_were_forgotten_are_remembered(
-    subject: Subject, cluster_id: str
-) -> None:
+def test_only_the_newest_tombstones_are_kept(subject: Subject, cluster_id: str) -> None:
     for number in range(10, 10 + 2 * MAX_TOMBSTONES):
         instance = f"i-{number:017d}"
         subject.store.register(cluster_id, Node(instance, f"eni-{number}", ("10.0.0.9",)), ())
-        said = replace(report(cluster_id, seq=number), instance_id=instance)
-        subject.store.record_report(said, NOW + number)
+        node_report = replace(report(cluster_id, seq=number), instance_id=instance)
+        subject.store.record_report(node_report, NOW + number)
         assert isinstance(
             remove_nodes(subject.store, read(subject, cluster_id), (instance,)), Committed
         )
     last = range(10 + MAX_TOMBSTONES, 10 + 2 * MAX_TOMBSTONES)
-    assert [f.seq for f in read(subject, cluster_id).tombstones.values()] == list(last)
+    assert [tombstone.seq for tombstone in read(subject, cluster_id).tombstones.values()] == list(
+        last
+    )
 
 
-def test_what_a_forgotten_node_held_is_with_nobody(
+def test_address_has_no_holder_after_its_holder_is_removed(
     subject: Subject, cluster_id: str, known: ClusterState
 ) -> None:
     committed = write_address(subject.store, known, granted(known))
@@ -101,5 +101,5 @@ def test_what_a_forgotten_node_held_is_with_nobody(
     after = outcome.state.addresses
     assert after["eip"] == replace(held, holder=None, phase=Phase.SETTLED)
     assert after["vip"] == known.addresses["vip"]
-    # A move to it that ends now has nothing to settle.
+    # A move to the removed node that finishes now can no longer be confirmed.
     assert isinstance(subject.store.confirm_move(committed.state, held), Conflict)

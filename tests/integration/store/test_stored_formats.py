@@ -97,5 +97,5 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
     assert codecs
     for codec in codecs:
         assert is_dataclass(codec._record_type)  # noqa: SLF001
-        unstored = {each.name for each in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
+        unstored = {field.name for field in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
         assert unstored <= {"silences"}
