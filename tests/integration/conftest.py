@@ -1,6 +1,7 @@
-"""The real template at the embedded AWS, once for each module; a cluster of its own for each test.
+"""Fixtures that deploy the real template on the AWS emulator and give each test its own cluster.
 
-Only one embedded AWS at a time runs in a process, so it cannot outlive its module.
+The template is deployed once for each module. A process can run only one emulator at a time, so the
+emulator must not outlive its module.
 """
 
 from __future__ import annotations
@@ -42,14 +43,15 @@ NewCluster = Callable[..., Cluster]
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
+    """Start the AWS emulator, and deploy the template."""
     work_dir = tmp_path_factory.mktemp("aws")
-    # Retries without Lambda's minute.
+    # Retry asynchronous invocations without Lambda's one-minute delay.
     with EmbeddedAws(
         ROOT / "template.yaml",
         work_dir=work_dir,
         async_retry_seconds=(0.05, 0.05),
         times=INSTANT,
-        minute_seconds=0,  # the reconciler looks when a test says so
+        minute_seconds=0,  # The reconciler runs only when a test invokes it.
     ) as aws:
         yield aws
 
@@ -61,6 +63,7 @@ def invocations(running: EmbeddedAws) -> Invocations:
 
 @pytest.fixture
 def aws(running: EmbeddedAws) -> Iterator[EmbeddedAws]:
+    """Provide the AWS emulator, and clear the injected faults after the test."""
     yield running
     running.faults.clear()
 
@@ -72,6 +75,7 @@ def local_parts(running: EmbeddedAws) -> Local:
 
 @pytest.fixture
 def local(local_parts: Local) -> Iterator[Local]:
+    """Provide the arbiter in this process, and restore it after the test."""
     arbiter = local_parts.arbiter
     local_parts.forget()
     yield local_parts
@@ -82,7 +86,7 @@ def local(local_parts: Local) -> Iterator[Local]:
 def new_cluster(
     aws: EmbeddedAws, invocations: Invocations, local: Local, tmp_path: Path
 ) -> NewCluster:
-    """Makes a cluster of so many nodes; further arguments are the world's."""
+    """Return a factory for clusters of `nodes` nodes. Other arguments are passed to `World`."""
 
     def make(nodes: int = 2, **more: object) -> Cluster:
         cluster_id = f"web-{next(_numbers)}"
@@ -101,6 +105,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 @pytest.fixture
 def board(aws: EmbeddedAws, local: Local) -> Dashboard:
+    """Build the dashboard in this process."""
     environment = aws.functions.get("Dashboard").spec.environment
     return Dashboard(
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
@@ -113,6 +118,7 @@ def board(aws: EmbeddedAws, local: Local) -> Dashboard:
 
 @pytest.fixture
 def watched(cluster: Cluster, local: Local) -> Watched:
+    """Build a reconciler in this process for a healthy cluster."""
     local.settle_on_n1(cluster)
     return Watched(local, cluster)
 
@@ -120,19 +126,20 @@ def watched(cluster: Cluster, local: Local) -> Watched:
 def moving_routes(
     aws: EmbeddedAws, local: Local, for_routes: Ec2ClientFactory | None = None, **environment: str
 ) -> None:
-    """Makes the arbiter that of a stack that moves routes.
+    """Replace the local arbiter with that of a stack that has overlay IPs enabled.
 
-    `for_routes` makes the clients for them; `environment` is added to the function's.
+    `for_routes` creates the EC2 clients for route calls. `environment` is added to the function's
+    environment variables.
     """
-    shipped = aws.functions.get("Arbitration").spec.environment
+    deployed = aws.functions.get("Arbitration").spec.environment
     ec2 = local.ec2 = client(aws, "ec2", EC2_CONFIG)
 
     def make(config: Config) -> EC2Client:
-        made: EC2Client = ec2 if config is EC2_CONFIG else client(aws, "ec2", config)
-        return made
+        route_client: EC2Client = ec2 if config is EC2_CONFIG else client(aws, "ec2", config)
+        return route_client
 
     arbiter = build_arbiter(
-        read_settings({**shipped, "ROUTES": "true", **environment}),
+        read_settings({**deployed, "ROUTES": "true", **environment}),
         dynamodb=local.dynamodb,
         ec2=ec2,
         events=client(aws, "events", EVENTS_CONFIG),
@@ -144,5 +151,6 @@ def moving_routes(
 
 @pytest.fixture
 def routing(aws: EmbeddedAws, local: Local) -> Local:
+    """Provide the arbiter in this process with overlay IPs enabled."""
     moving_routes(aws, local)
     return local

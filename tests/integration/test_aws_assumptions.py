@@ -1,6 +1,7 @@
-"""What AWS's documentation leaves open, both ways: the product does what docs/fidelity.md says.
+"""Tests of each assumption about undocumented AWS behavior, both when it holds and when it fails.
 
-The guesses about the tags of interfaces have their tests in `arbitrate/test_by_instance.py`.
+docs/fidelity.md describes the expected behavior in each case. The assumptions about the tags of
+network interfaces are tested with the arbitration function.
 """
 
 from __future__ import annotations
@@ -36,18 +37,25 @@ from lab.serve import WidgetServer
 
 pytestmark = pytest.mark.long
 
-PATIENT_MS = 60_000
-"""No agent repeats a report here, and a cold start on a busy machine must not look like silence."""
+LONG_DEADLINE_MS = 60_000
+"""No agent repeats reports here, so the deadline must outlast a cold start on a busy machine."""
 
 
 @dataclass(frozen=True)
-class Stage:
-    """A cluster in which n1 serves, and whether the guess is so from now on."""
+class Setup:
+    """The starting point of a scenario: a cluster whose active node is n1.
+
+    Attributes:
+        cluster: The cluster.
+        local: The arbiter in this process.
+        new_cluster: A factory for more clusters.
+        assumption_holds: Whether the emulator behaves as assumed from now on.
+    """
 
     cluster: Cluster
     local: Local
     new_cluster: NewCluster
-    is_so: bool
+    assumption_holds: bool
 
 
 @pytest.fixture
@@ -57,75 +65,78 @@ def guesses(aws: EmbeddedAws) -> Iterator[Guesses]:
         setattr(aws.guesses, name, getattr(Guesses(), name))
 
 
-def fails_over(cluster: Cluster) -> None:
-    """By the bus and the shipped functions: `doctor` finds all well, and n2 gets the address."""
-    cluster.say(cluster.runs("n1", next_report_within_ms=PATIENT_MS))
-    cluster.say(cluster.stands_by("n2", next_report_within_ms=PATIENT_MS))
-    answer = cluster.operate("doctor")
-    assert answer["outcome"] == "ok", answer
+def assert_failover_works(cluster: Cluster) -> None:
+    """Assert that `doctor` passes and that n2 gets the address, using the deployed functions."""
+    cluster.say(cluster.runs("n1", next_report_within_ms=LONG_DEADLINE_MS))
+    cluster.say(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
+    response = cluster.operate("doctor")
+    assert response["outcome"] == "ok", response
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=()))
     assert cluster.say(cluster.keeps_claiming("n2", lost=())).error is None
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
-def second_way(cluster: Cluster) -> str:
-    """What the agent's `doctor` says of the URL; "" if it works."""
+def get_function_url_warning(cluster: Cluster) -> str:
+    """Return the warning of the agent's `doctor` about the function URL, or "" if it works."""
     report = cluster.stands_by("n2").to_detail()
-    found = try_second_way(settings(cluster), Keys(cluster, "n2"), {"report": report})
-    assert found.level in ("ok", "warning")
-    return found.found if found.level == "warning" else ""
+    finding = try_second_way(settings(cluster), Keys(cluster, "n2"), {"report": report})
+    assert finding.level in ("ok", "warning")
+    return finding.found if finding.level == "warning" else ""
 
 
-def terminate_unheard(cluster: Cluster, node: str) -> None:
-    lost = cluster.aws.events.tamper(drop=1.0)
+def terminate_without_event(cluster: Cluster, node: str) -> None:
+    """Terminate a node's instance, and drop EC2's state-change event."""
+    fault = cluster.aws.events.tamper(drop=1.0)
     cluster.aws.set_instance_state(cluster.instance(node), "terminated")
-    lost.clear()
+    fault.clear()
 
 
-def a_standby_is_gone_without_an_event(stage: Stage) -> None:
-    """Whether or not the dry run notices it, the check moves nothing and ends well."""
-    cluster = stage.cluster
-    gone, watched = cluster.world.nodes["n2"], Watched(stage.local, cluster)
-    terminate_unheard(cluster, "n2")
+def check_standby_terminated_without_event(setup: Setup) -> None:
+    """Check that the reconciler finishes and moves nothing, whatever the dry run returns."""
+    cluster = setup.cluster
+    standby, watched = cluster.world.nodes["n2"], Watched(setup.local, cluster)
+    terminate_without_event(cluster, "n2")
     address = cluster.address.allocation_id
-    code = ElasticIpProvider(stage.local.ec2).dry_run(address, gone.interface_id, gone.private_ip)
-    assert code == ("InvalidNetworkInterfaceID.NotFound" if stage.is_so else None)
-    stage.local.hear(cluster.runs("n1"), after_seconds=60)
+    code = ElasticIpProvider(setup.local.ec2).dry_run(
+        address, standby.interface_id, standby.private_ip
+    )
+    assert code == ("InvalidNetworkInterfaceID.NotFound" if setup.assumption_holds else None)
+    setup.local.hear(cluster.runs("n1"), after_seconds=60)
     assert watched.look(1)["not_ready"] == 1
     assert watched.gauges[-1] == {"Down": 0, "AtRisk": 1, "Unchecked": 0}
     assert cluster.world.holder() == "n1"
 
 
-def an_unknown_instance_reports(stage: Stage) -> None:
-    report = replace(stage.cluster.stands_by("n2"), instance_id="i-0123456789abcdef0")
+def check_report_from_unknown_instance(setup: Setup) -> None:
+    report = replace(setup.cluster.stands_by("n2"), instance_id="i-0123456789abcdef0")
     with pytest.raises(ReportRejected, match="is not tagged") as rejected:
-        stage.local.hear(report)
+        setup.local.hear(report)
     assert rejected.value.reason == "not_tagged"
 
 
-def the_active_node_is_terminated(stage: Stage) -> None:
-    cluster, instance = stage.cluster, stage.cluster.instance("n1")
-    terminate_unheard(cluster, "n1")
-    assert cluster.world.holder() == ("n1" if stage.is_so else None)
-    assert Ec2(stage.local.ec2).describe_node(instance) is None, "it is no member any more"
-    stage.local.arbiter.on_instance_state(instance, "terminated", stage.local.now_ms)
-    stage.local.hear(cluster.claims("n2"))
+def check_active_node_terminated(setup: Setup) -> None:
+    cluster, instance = setup.cluster, setup.cluster.instance("n1")
+    terminate_without_event(cluster, "n1")
+    assert cluster.world.holder() == ("n1" if setup.assumption_holds else None)
+    assert Ec2(setup.local.ec2).describe_node(instance) is None, "the instance is still a member"
+    setup.local.arbiter.on_instance_state(instance, "terminated", setup.local.now_ms)
+    setup.local.hear(cluster.claims("n2"))
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
-def an_old_association_is_removed_late(stage: Stage) -> None:
-    cluster, old = stage.cluster, stage.cluster.moves()[-1].association_id
+def check_stale_association_removed(setup: Setup) -> None:
+    cluster, old = setup.cluster, setup.cluster.moves()[-1].association_id
     cluster.world.associate("n2")
     since = cluster.aws.journal.now()
-    ElasticIpProvider(stage.local.ec2).disassociate(old)
+    ElasticIpProvider(setup.local.ec2).disassociate(old)
     (call,) = cluster.calls(since, "local")
-    assert call.outcome == ("ok" if stage.is_so else "InvalidAssociationID.NotFound")
+    assert call.outcome == ("ok" if setup.assumption_holds else "InvalidAssociationID.NotFound")
     assert cluster.world.holder() == "n2"
 
 
-def an_overlay_address_moves(stage: Stage) -> None:
-    """The move is settled when the calls return. It is not made again while packets lag."""
-    cluster, local = stage.new_cluster(resources=(), overlays={"eip": "10.99.0.10"}), stage.local
+def check_overlay_ip_move(setup: Setup) -> None:
+    """Check that a move is confirmed when the calls return, and not repeated while routes lag."""
+    cluster, local = setup.new_cluster(resources=(), overlays={"eip": "10.99.0.10"}), setup.local
     moving_routes(cluster.aws, local)
     local.hear(cluster.stands_by("n1"))
     since = cluster.aws.journal.now()
@@ -136,91 +147,97 @@ def an_overlay_address_moves(stage: Stage) -> None:
     calls = [c for c in cluster.calls(since, "local") if c.operation == "ReplaceRoute"]
     assert len(calls) == len(cluster.world.overlays["eip"].tables)
     lag = cluster.world.moves("eip")[-1].at - max(call.at + call.seconds for call in calls)
-    assert (lag > other_readings.ROUTE_SECONDS / 2) == stage.is_so
+    assert (lag > other_readings.ROUTE_SECONDS / 2) == setup.assumption_holds
 
 
-def nodes_report(stage: Stage) -> None:
-    """Without the key, no node can report, and the agent's `doctor` says so. Nothing moves."""
-    if stage.is_so:
-        assert not second_way(stage.cluster)
-        fails_over(stage.cluster)
+def check_node_reporting(setup: Setup) -> None:
+    """Check that reports depend on the IAM condition key that names the instance.
+
+    Without the key, no node can report, the agent's `doctor` warns, and the address does not move.
+    """
+    if setup.assumption_holds:
+        assert not get_function_url_warning(setup.cluster)
+        assert_failover_works(setup.cluster)
         return
     with pytest.raises(ClientError, match="AccessDenied"):
-        stage.cluster.put(stage.cluster.claims("n2"))
-    assert "does not take reports: refused" in second_way(stage.cluster)
-    assert stage.cluster.world.holder() == "n1"
+        setup.cluster.put(setup.cluster.claims("n2"))
+    assert "does not take reports: refused" in get_function_url_warning(setup.cluster)
+    assert setup.cluster.world.holder() == "n1"
 
 
-def only_eventbridge_is_left(why: str) -> Callable[[Stage], None]:
-    def scene(stage: Stage) -> None:
-        warning = second_way(stage.cluster)
-        assert not warning if stage.is_so else why in warning
-        fails_over(stage.cluster)
+def build_function_url_check(expected_warning: str) -> Callable[[Setup], None]:
+    """Build a scenario in which failover works via EventBridge even if the function URL fails."""
 
-    return scene
+    def scenario(setup: Setup) -> None:
+        warning = get_function_url_warning(setup.cluster)
+        assert not warning if setup.assumption_holds else expected_warning in warning
+        assert_failover_works(setup.cluster)
+
+    return scenario
 
 
-def the_dashboard_refreshes(stage: Stage) -> None:
-    cluster, other = stage.cluster, stage.new_cluster()
-    stage.local.settle_on_n1(other)  # with one cluster there is no overview
-    memory = DynamoDbFleetStore(stage.local.dynamodb, cluster.table_name)
-    memory.save_cluster_ids(frozenset({cluster.id, other.id}))
+def check_dashboard_refresh(setup: Setup) -> None:
+    cluster, other = setup.cluster, setup.new_cluster()
+    setup.local.settle_on_n1(other)  # The overview page requires two clusters.
+    store = DynamoDbFleetStore(setup.local.dynamodb, cluster.table_name)
+    store.save_cluster_ids(frozenset({cluster.id, other.id}))
 
     def page(**fields: str) -> str:
         host, port = server.server_address[:2]
-        with urllib.request.urlopen(f"http://{host!s}:{port}/?{urlencode(fields)}") as answer:
-            return str(answer.read().decode())
+        with urllib.request.urlopen(f"http://{host!s}:{port}/?{urlencode(fields)}") as response:
+            return str(response.read().decode())
 
     with WidgetServer(cluster.aws) as server:
         opened = page(call=json.dumps({"cluster": cluster.id}))
         refreshed = page(forms=unescape(re.findall(r'name="forms" value="([^"]*)"', opened)[0]))
     assert "All clusters" in opened
-    assert ("← All clusters" in refreshed) == stage.is_so
+    assert ("← All clusters" in refreshed) == setup.assumption_holds
     assert cluster.id in refreshed
 
 
-SCENES: dict[str, Callable[[Stage], None]] = {
-    "dry_runs_look_up": a_standby_is_gone_without_an_event,
-    "unknown_instances_are_left_out": an_unknown_instance_reports,
-    "terminated_instances_keep_addresses": the_active_node_is_terminated,
-    "gone_associations_are_no_error": an_old_association_is_removed_late,
-    "routes_work_late": an_overlay_address_moves,
-    "credentials_name_their_instance": nodes_report,
-    "url_lets_nodes_in": only_eventbridge_is_left("the function's URL does not take reports"),
-    "url_names_the_instance": only_eventbridge_is_left("identity"),
-    "widgets_carry_forms": the_dashboard_refreshes,
+SCENARIOS: dict[str, Callable[[Setup], None]] = {
+    "dry_runs_look_up": check_standby_terminated_without_event,
+    "unknown_instances_are_left_out": check_report_from_unknown_instance,
+    "terminated_instances_keep_addresses": check_active_node_terminated,
+    "gone_associations_are_no_error": check_stale_association_removed,
+    "routes_work_late": check_overlay_ip_move,
+    "credentials_name_their_instance": check_node_reporting,
+    "url_lets_nodes_in": build_function_url_check("the function's URL does not take reports"),
+    "url_names_the_instance": build_function_url_check("identity"),
+    "widgets_carry_forms": check_dashboard_refresh,
 }
 
 
-@pytest.mark.parametrize("is_so", [False, True])
-@pytest.mark.parametrize("guess", SCENES)
-def test_the_product_does_what_the_row_says(
-    new_cluster: NewCluster, local: Local, guesses: Guesses, guess: str, is_so: bool
+@pytest.mark.parametrize("assumption_holds", [False, True])
+@pytest.mark.parametrize("guess", SCENARIOS)
+def test_behavior_is_as_documented_whether_or_not_assumption_holds(
+    new_cluster: NewCluster, local: Local, guesses: Guesses, guess: str, assumption_holds: bool
 ) -> None:
     cluster = new_cluster()
     cluster.settle_on_n1()
-    setattr(guesses, guess, is_so)
-    SCENES[guess](Stage(cluster, local, new_cluster, is_so))
+    setattr(guesses, guess, assumption_holds)
+    SCENARIOS[guess](Setup(cluster, local, new_cluster, assumption_holds))
 
 
 @pytest.mark.parametrize(
     "guess", sorted({*Guesses.__slots__} - {"credentials_name_their_instance"})
 )
-def test_no_other_guess_that_is_wrong_stands_in_the_way_of_a_new_cluster_or_its_failover(
+def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong(
     cluster: Cluster, local: Local, guesses: Guesses, guess: str
 ) -> None:
     setattr(guesses, guess, not getattr(guesses, guess))
-    cluster.say(cluster.stands_by("n2", next_report_within_ms=PATIENT_MS))
+    cluster.say(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
     cluster.say(cluster.keeps_claiming("n1", lost=()))
-    cluster.say(cluster.runs("n1", for_ms=0, next_report_within_ms=PATIENT_MS))
+    cluster.say(cluster.runs("n1", for_ms=0, next_report_within_ms=LONG_DEADLINE_MS))
     local.now_ms = int(time.time() * 1000)
     assert Watched(local, cluster).look(0) == {"clusters": 1, "not_ready": 0}
-    fails_over(cluster)
+    assert_failover_works(cluster)
 
 
-def test_a_failover_needs_no_description_of_instances_which_fails_while_a_zone_is_disrupted(
+def test_failover_succeeds_when_describe_instances_is_unavailable(
     aws: EmbeddedAws, watched: Watched
 ) -> None:
+    """`DescribeInstances` can fail while an Availability Zone is disrupted."""
     cluster, local = watched.cluster, watched.local
     aws.faults.set("error", operation="DescribeInstances", code="Unavailable", status=503)
     local.hear(local.n1_dies(cluster))

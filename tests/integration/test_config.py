@@ -1,4 +1,4 @@
-"""A function whose settings do not hold together does not start, and says all of it at once."""
+"""Tests that a function with invalid settings fails to start and lists all errors together."""
 
 from __future__ import annotations
 
@@ -16,43 +16,43 @@ from lab.embedded.runtime import Invocation
 
 @pytest.fixture
 def deployed(aws: EmbeddedAws) -> Mapping[str, str]:
-    """The environment that the template gives to a function."""
+    """Return the environment variables that the template sets for the arbitration function."""
     return aws.functions.get("Arbitration").spec.environment
 
 
 @pytest.fixture
-def started_with(aws: EmbeddedAws) -> Iterator[Any]:
-    made = []
+def invoke_with_environment(aws: EmbeddedAws) -> Iterator[Any]:
+    functions = []
 
     def start(name: str, environment: Mapping[str, str]) -> Invocation:
         spec = replace(aws.functions.get(name).spec, environment=environment)
         function = Function(spec, aws.variables(spec))
-        made.append(function)
+        functions.append(function)
         return function.invoke(b"{}")
 
     yield start
-    for function in made:
+    for function in functions:
         function.kill()
 
 
-def problems_of(environment: Mapping[str, str]) -> list[str]:
-    with pytest.raises(SettingsError) as refused:
+def get_settings_errors(environment: Mapping[str, str]) -> list[str]:
+    with pytest.raises(SettingsError) as raised:
         read_settings(environment)
-    head, _, tail = str(refused.value).partition(": ")
+    head, _, tail = str(raised.value).partition(": ")
     assert head == "invalid settings"
     return tail.split("; ")
 
 
-def test_the_deployed_settings_hold(deployed: Mapping[str, str]) -> None:
+def test_deployed_settings_are_valid(deployed: Mapping[str, str]) -> None:
     settings = read_settings(deployed)
     assert settings.policy.drift_grace_ms == 15_000
 
 
 @pytest.mark.parametrize("function", ["Arbitration", "Api", "Reconciler"])
-def test_a_function_without_its_settings_does_not_start_and_names_each(
-    started_with: Any, deployed: Mapping[str, str], function: str
+def test_function_fails_to_start_and_names_each_missing_setting(
+    invoke_with_environment: Any, deployed: Mapping[str, str], function: str
 ) -> None:
-    failed = started_with(function, {"STACK_NAME": "eip-arbiter"})
+    failed = invoke_with_environment(function, {"STACK_NAME": "eip-arbiter"})
     assert failed.error is not None
     assert failed.error["errorType"] == "SettingsError"
     missing = set(deployed) - {"STACK_NAME"}
@@ -63,15 +63,17 @@ def test_a_function_without_its_settings_does_not_start_and_names_each(
 
 
 @pytest.mark.parametrize("value", ["", "0", " 3", "-3", "3s", "0x3", "٣", "1e1"])
-def test_what_is_no_whole_number_of_seconds_is_a_problem(
+def test_drift_seconds_is_rejected_unless_positive_integer(
     deployed: Mapping[str, str], value: str
 ) -> None:
-    assert problems_of({**deployed, "DRIFT_SECONDS": value}) == [
+    assert get_settings_errors({**deployed, "DRIFT_SECONDS": value}) == [
         f"DRIFT_SECONDS is {value!r}, not a whole number above 0"
     ]
 
 
-def test_the_widget_does_not_start_without_knowing_whom_its_buttons_call(
-    started_with: Any, deployed: Mapping[str, str]
+def test_dashboard_fails_to_start_without_api_function_arn(
+    invoke_with_environment: Any, deployed: Mapping[str, str]
 ) -> None:
-    assert "API_FUNCTION_ARN" in started_with("Dashboard", deployed).error["errorMessage"]
+    assert (
+        "API_FUNCTION_ARN" in invoke_with_environment("Dashboard", deployed).error["errorMessage"]
+    )

@@ -1,4 +1,4 @@
-"""What each step costs, counted at the AWS that served it."""
+"""Tests of what each operation costs, measured in calls to the AWS emulator and in item size."""
 
 from __future__ import annotations
 
@@ -20,23 +20,25 @@ from lab.embedded.cloud import EmbeddedAws
 WRITE_UNIT_BYTES = 1024
 
 
-def operations(cluster: Cluster, since: float, principal: str = "Arbitration") -> dict[str, int]:
+def count_operations(
+    cluster: Cluster, since: float, principal: str = "Arbitration"
+) -> dict[str, int]:
     return dict(collections.Counter(call.operation for call in cluster.calls(since, principal)))
 
 
-def test_a_calm_heartbeat_is_one_dynamodb_call_and_nothing_else(
+def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
     for report in (cluster.runs("n1"), cluster.stands_by("n2")):
-        heard = cluster.say(report)
-        assert heard.error is None
-        assert heard.logs == ()
-    assert operations(cluster, since) == {"UpdateItem": 2}
+        invocation = cluster.say(report)
+        assert invocation.error is None
+        assert invocation.logs == ()
+    assert count_operations(cluster, since) == {"UpdateItem": 2}
 
 
-def test_a_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_and_one_event(
+def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_and_one_event(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
@@ -47,21 +49,21 @@ def test_a_planned_failover_costs_two_state_writes_one_ec2_call_one_history_writ
     cluster.say(cluster.runs("n2"))
     assert cluster.world.holder() == "n2"
     reports = 3
-    assert operations(cluster, since) == {
+    assert count_operations(cluster, since) == {
         "UpdateItem": reports + 2,
         "AssociateAddress": 1,
         "PutItem": 1,
         "PutEvents": 1,
         "Publish": 1,
     }
-    assert settled_then_told(cluster, since)
+    assert is_notified_after_move(cluster, since)
 
 
-def settled_then_told(cluster: Cluster, since: float) -> bool:
-    """Whether the event came after all that the move waited for."""
-    made = [call.operation for call in cluster.calls(since)]
-    move = made.index("AssociateAddress")
-    return made[move : move + 5] == [
+def is_notified_after_move(cluster: Cluster, since: float) -> bool:
+    """Return True if the notifications were sent after all calls that the move depends on."""
+    operation_names = [call.operation for call in cluster.calls(since)]
+    move = operation_names.index("AssociateAddress")
+    return operation_names[move : move + 5] == [
         "AssociateAddress",
         "PutItem",
         "UpdateItem",
@@ -70,7 +72,7 @@ def settled_then_told(cluster: Cluster, since: float) -> bool:
     ]
 
 
-def test_a_failover_of_a_dead_holder_costs_the_same_however_often_the_claim_is_repeated(
+def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -80,15 +82,15 @@ def test_a_failover_of_a_dead_holder_costs_the_same_however_often_the_claim_is_r
         local.hear(cluster.claims("n2", for_ms=1_000 * reports), after_seconds=1)
         reports += 1
     assert reports >= 3
-    assert operations(cluster, since, "local") == {
+    assert count_operations(cluster, since, "local") == {
         "UpdateItem": reports + 2,
         "AssociateAddress": 1,
         "PutItem": 1,
     }
 
 
-def bytes_of(value: dict[str, Any]) -> int:
-    """The size of an attribute value as DynamoDB bills it.
+def value_bytes(value: dict[str, Any]) -> int:
+    """Return the size of an attribute value as DynamoDB bills it.
 
     https://docs.aws.amazon.com/amazondynamodb/latest/developerguide/CapacityUnitCalculations.html
     """
@@ -96,26 +98,26 @@ def bytes_of(value: dict[str, Any]) -> int:
     if kind == "S":
         return len(plain.encode())
     if kind == "N":
-        # One byte for two significant digits, one more, and one for a sign.
+        # One byte per two significant digits, plus one byte, plus one byte for a minus sign.
         return (len(str(plain).lstrip("-").strip("0")) + 1) // 2 + 1 + str(plain).startswith("-")
     if kind in ("BOOL", "NULL"):
         return 1
     if kind == "L":
-        return 3 + sum(1 + bytes_of(entry) for entry in plain)
+        return 3 + sum(1 + value_bytes(entry) for entry in plain)
     assert kind == "M", kind
-    return 3 + sum(1 + len(name.encode()) + bytes_of(entry) for name, entry in plain.items())
+    return 3 + sum(1 + len(name.encode()) + value_bytes(entry) for name, entry in plain.items())
 
 
 def item_bytes(item: dict[str, Any]) -> int:
-    return sum(len(name.encode()) + bytes_of(value) for name, value in item.items())
+    return sum(len(name.encode()) + value_bytes(value) for name, value in item.items())
 
 
-def test_dynamodbs_size_rules_are_read_right() -> None:
+def test_item_bytes_follows_dynamodb_size_rules() -> None:
     item = {"pk": {"S": "cluster"}, "n": {"N": "12345"}, "m": {"M": {"a": {"L": [{"BOOL": True}]}}}}
     assert item_bytes(item) == (2 + 7) + (1 + 4) + (1 + 3 + 1 + 1 + 3 + 1 + 1)
 
 
-def test_a_two_node_item_is_one_write_unit_when_calm_after_many_orders(
+def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -130,35 +132,38 @@ def test_a_two_node_item_is_one_write_unit_when_calm_after_many_orders(
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
 
 
-def test_a_two_node_item_is_one_write_unit_in_a_split_brain_and_hardly_more_at_its_fullest(
+def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_when_full(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     local.hear(cluster.runs("n1", peers=(cluster.instance("n2"),)))
     local.forget()
     progress = RequestProgress("ops-2026-11-22-1", "moving", "crm_resource --move was asked")
-    alarm = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
-    local.hear(cluster.claims("n2", lost=("n1",), **alarm))
-    local.hear(cluster.claims("n1", lost=("n2",), **alarm))
+    report_fields = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
+    local.hear(cluster.claims("n2", lost=("n1",), **report_fields))
+    local.hear(cluster.claims("n1", lost=("n2",), **report_fields))
     assert local.told.of("decided") == ["R072"]
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
     local.arbiter.on_instance_state(cluster.instance("n2"), "stopping", local.now_ms)
-    snapshot, until_ms = cluster.snapshot, local.now_ms + 600_000
-    standing = FailoverRequest(
+    state, until_ms = cluster.snapshot, local.now_ms + 600_000
+    pending_request = FailoverRequest(
         id="ops-2026-11-22-1",
         target=cluster.instance("n2"),
         force=True,
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
     )
-    taken = {cluster.instance("n2")[SHORT_ID]: Takeover(local.now_ms // 1000, local.now_ms, 1)}
-    everything = replace(
-        snapshot.addresses["eip"], request=standing, takeovers=taken, consecutive_failovers=100
+    takeovers = {cluster.instance("n2")[SHORT_ID]: Takeover(local.now_ms // 1000, local.now_ms, 1)}
+    largest_address = replace(
+        state.addresses["eip"],
+        request=pending_request,
+        takeovers=takeovers,
+        consecutive_failovers=100,
     )
-    write_address(local.arbiter.store, snapshot, everything)
+    write_address(local.arbiter.store, state, largest_address)
     write_pause(local.arbiter.store, cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.request, address.split_brain_claimant)
-    assert address.takeovers == taken
+    assert address.takeovers == takeovers
     assert item_bytes(item) < WRITE_UNIT_BYTES + 64

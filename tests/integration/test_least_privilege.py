@@ -1,4 +1,4 @@
-"""The deployed policies, evaluated: all that was called is allowed, and hardly anything else."""
+"""Tests that the deployed IAM policies allow every call that is made, and almost nothing else."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ pytestmark = pytest.mark.long
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
 STACK_TAG = "aws:ResourceTag/eip-arbiter:stack"
 EC2 = f"arn:aws:ec2:eu-central-1:{ACCOUNT}"
-MOVED = (
+MOVE_RESOURCES = (
     f"{EC2}:elastic-ip/eipalloc-00000000000000001",
     f"{EC2}:instance/i-0aaaaaaaaaaaaaaa1",
     f"{EC2}:network-interface/eni-00000000000000001",
 )
-UNSEEN = {
-    # Lambda itself calls these, which no client here does.
+CALLED_BY_LAMBDA = {
+    # Lambda itself makes these calls, so the emulator's journal does not record them.
     "logs:CreateLogStream": "writes what the function prints",
     "logs:PutLogEvents": "writes what the function prints",
     "sqs:SendMessage": "Lambda sends what failed to the dead-letter queue",
@@ -37,13 +37,13 @@ FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard
 
 @pytest.fixture(autouse=True)
 def _evaluator() -> None:
-    """Without Node.js these skip by name; in CI they fail."""
+    """Skip the tests if Node.js or the policy evaluator is missing. In CI, fail instead."""
     needed("node", there=shutil.which("node") is not None)
     needed("what npm installs in tests/iam", there=(FOLDER / "node_modules").is_dir())
 
 
 def policies(aws: EmbeddedAws, function: str) -> list[Any]:
-    """The policies of a function's role, with every reference resolved."""
+    """Return the policies of a function's role, with every reference resolved."""
     function_role = "Arbitration" if function == "ArbitrationUrgent" else function
     role = aws.stack.resources[f"{function_role}Role"].properties
     return [policy["PolicyDocument"] for policy in role["Policies"]]
@@ -53,13 +53,13 @@ def node_policy(aws: EmbeddedAws) -> list[Any]:
     return [aws.stack.resources["NodePolicy"].properties["PolicyDocument"]]
 
 
-def granted(documents: list[Any]) -> set[str]:
-    found = set()
+def get_granted_actions(documents: list[Any]) -> set[str]:
+    actions = set()
     for document in documents:
         for statement in document["Statement"]:
             action = statement["Action"]
-            found |= {action} if isinstance(action, str) else set(action)
-    return found
+            actions |= {action} if isinstance(action, str) else set(action)
+    return actions
 
 
 def table(aws: EmbeddedAws, name: str = "") -> str:
@@ -70,38 +70,45 @@ def bus(aws: EmbeddedAws, name: str = "") -> str:
     return f"arn:aws:events:{aws.region}:{ACCOUNT}:event-bus/{name or aws.outputs['BusName']}"
 
 
-def put(aws: EmbeddedAws, *, says: str, kind: str, instance: str = "", to: str = "") -> Request:
-    """A PutEvents of one entry; from a node, EC2 adds the instance that really asks."""
-    context: dict[str, str | list[str]] = {"events:source": [says], "events:detail-type": [kind]}
+def put(aws: EmbeddedAws, *, source: str, kind: str, instance: str = "", to: str = "") -> Request:
+    """Build a `PutEvents` request with one entry.
+
+    If a node sends the request, EC2 adds the ARN of the calling `instance` to the context.
+    """
+    context: dict[str, str | list[str]] = {"events:source": [source], "events:detail-type": [kind]}
     if instance:
         context["ec2:SourceInstanceARN"] = f"{EC2}:instance/{instance}"
     return Request("events:PutEvents", bus(aws, to), context)
 
 
 def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED) -> list[Request]:
-    """What IAM is asked when a function makes this call."""
+    """Return the requests that IAM evaluates when a function calls `action`."""
     service, _, operation = action.partition(":")
     if service == "dynamodb":
         return [Request(action, table(aws))]
     if service == "events":
-        return [put(aws, says="eip-arbiter", kind="Address Moved")]
+        return [put(aws, source="eip-arbiter", kind="Address Moved")]
     if service == "sns":
         return [Request(action, aws.stack.resources["AlertTopic"].ref)]
     if operation.startswith("Describe"):
         return [Request(action, "*")]
-    kinds = MOVED if operation == "AssociateAddress" else (MOVED[0], MOVED[2])
+    kinds = (
+        MOVE_RESOURCES
+        if operation == "AssociateAddress"
+        else (MOVE_RESOURCES[0], MOVE_RESOURCES[2])
+    )
     return [Request(action, resource, dict(context)) for resource in kinds]
 
 
 def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
-    """Everything that the functions do, once."""
+    """Run every operation of the functions once."""
     cluster.say(cluster.claims("n1", lost=()))
     cluster.say(cluster.runs("n1"))
     cluster.say(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
     aws.invoke("Dashboard", {"cluster": cluster.id})
     assert aws.invoke("Api", {"action": "list"}).result["outcome"] == "ok"
-    for verb, request in (
+    for api_action, request in (
         ("status", {}),
         ("history", {}),
         ("plan", {"node": "n1"}),
@@ -111,10 +118,12 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
         ("resume", {}),
         ("failover", {"target": "n2"}),
     ):
-        assert cluster.operate(verb, **request)["outcome" if verb != "status" else "cluster"]
+        assert cluster.operate(api_action, **request)[
+            "outcome" if api_action != "status" else "cluster"
+        ]
     cluster.say(cluster.keeps_claiming("n2", lost=()))
     cluster.say(cluster.runs("n2"))
-    # A planned stop there, a move by hand, and a start here.
+    # Stop the resource on n2, move the address manually, and start the resource on n1.
     cluster.say(cluster.report("n2", cause="release"))
     assert cluster.operate("move-ip", target="n1")["outcome"] == "moved"
     cluster.say(cluster.claims("n1", lost=()))
@@ -129,7 +138,7 @@ def _seen() -> dict[str, set[str]]:
 
 @pytest.fixture
 def used(aws: EmbeddedAws, cluster: Cluster, _seen: dict[str, set[str]]) -> dict[str, set[str]]:
-    """By function, the actions that the journal recorded while everything was done once."""
+    """Return the actions that each function called during `exercise`."""
     if not _seen:
         since = aws.journal.now()
         exercise(aws, cluster)
@@ -140,25 +149,25 @@ def used(aws: EmbeddedAws, cluster: Cluster, _seen: dict[str, set[str]]) -> dict
     return _seen
 
 
-def test_every_call_that_was_made_is_allowed_by_the_role_that_made_it(
+def test_every_recorded_call_is_allowed_by_its_role(
     aws: EmbeddedAws, used: dict[str, set[str]]
 ) -> None:
     assert used.keys() == set(FUNCTIONS)
-    asked = [
+    checks = [
         (policies(aws, function), request)
         for function, actions in used.items()
         for action in sorted(actions)
         for request in requests(aws, action)
     ]
-    assert len(asked) > 20
-    answers = evaluate(asked)
+    assert len(checks) > 20
+    results = evaluate(checks)
     denied = [
-        (r.action, r.resource) for (_, r), a in zip(asked, answers, strict=True) if a != "Allowed"
+        (r.action, r.resource) for (_, r), a in zip(checks, results, strict=True) if a != "Allowed"
     ]
     assert denied == []
 
 
-RARE = {
+RARELY_USED = {
     ("Arbitration", "ec2:DisassociateAddress"): "a move that EC2 has failed for a minute",
     ("Reconciler", "ec2:DisassociateAddress"): "the same, when no report comes",
     ("Api", "ec2:DisassociateAddress"): "the same, after an operator's command",
@@ -167,149 +176,157 @@ RARE = {
 }
 
 
-def test_nothing_is_granted_but_what_is_used(aws: EmbeddedAws, used: dict[str, set[str]]) -> None:
-    # The two that run the same code have one role, whose rights the two use between them.
-    of_role = {**used, "Arbitration": used["Arbitration"] | used["ArbitrationUrgent"]}
+def test_roles_grant_only_actions_that_are_used(
+    aws: EmbeddedAws, used: dict[str, set[str]]
+) -> None:
+    # The two arbitration functions run the same code and share a role, so combine their calls.
+    used_by_role = {**used, "Arbitration": used["Arbitration"] | used["ArbitrationUrgent"]}
     for function in ("Arbitration", "Reconciler", "Api", "Dashboard"):
-        unused = granted(policies(aws, function)) - of_role[function] - UNSEEN.keys()
-        assert unused <= {action for who, action in RARE if who == function}, function
+        unused = (
+            get_granted_actions(policies(aws, function))
+            - used_by_role[function]
+            - CALLED_BY_LAMBDA.keys()
+        )
+        assert unused <= {action for role_name, action in RARELY_USED if role_name == function}, (
+            function
+        )
 
 
-def test_a_call_to_anything_else_is_denied_to_every_function(aws: EmbeddedAws) -> None:
-    asked: list[tuple[list[Any], Request]] = []
+def test_unrelated_calls_are_denied_to_every_function(aws: EmbeddedAws) -> None:
+    checks: list[tuple[list[Any], Request]] = []
     for function in FUNCTIONS:
         own = policies(aws, function)
-        asked += [(own, request) for request in requests(aws, "ec2:AssociateAddress", {})]
-        asked += [(own, request) for request in requests(aws, "ec2:DisassociateAddress", {})]
-        asked += [
+        checks += [(own, request) for request in requests(aws, "ec2:AssociateAddress", {})]
+        checks += [(own, request) for request in requests(aws, "ec2:DisassociateAddress", {})]
+        checks += [
             (own, Request("dynamodb:GetItem", table(aws, "other"))),
             (own, Request("dynamodb:DeleteItem", table(aws))),
             (own, Request("sns:Publish", f"arn:aws:sns:{aws.region}:{ACCOUNT}:other")),
             (own, Request("dynamodb:DeleteTable", table(aws))),
-            (own, Request("ec2:ReleaseAddress", MOVED[0], TAGGED)),
-            (own, Request("ec2:TerminateInstances", MOVED[1], TAGGED)),
-            (own, put(aws, says="eip-arbiter", kind="Address Moved", to="other")),
-            (own, put(aws, says="eip-arbiter", kind=DETAIL_TYPE)),
-            (own, put(aws, says="eip-arbiter.node/x", kind="Address Moved")),
+            (own, Request("ec2:ReleaseAddress", MOVE_RESOURCES[0], TAGGED)),
+            (own, Request("ec2:TerminateInstances", MOVE_RESOURCES[1], TAGGED)),
+            (own, put(aws, source="eip-arbiter", kind="Address Moved", to="other")),
+            (own, put(aws, source="eip-arbiter", kind=DETAIL_TYPE)),
+            (own, put(aws, source="eip-arbiter.node/x", kind="Address Moved")),
         ]
-    allowed = [r for (_, r), a in zip(asked, evaluate(asked), strict=True) if a == "Allowed"]
+    allowed = [r for (_, r), a in zip(checks, evaluate(checks), strict=True) if a == "Allowed"]
     assert allowed == []
 
 
-def test_an_address_that_is_not_tagged_is_denied_even_beside_tagged_ones(
+def test_association_is_denied_when_any_one_resource_is_untagged(
     aws: EmbeddedAws,
 ) -> None:
     own = policies(aws, "Arbitration")
-    for untagged in range(len(MOVED)):
-        asked = [
+    for untagged in range(len(MOVE_RESOURCES)):
+        checks = [
             (own, replace(request, context={} if number == untagged else TAGGED))
             for number, request in enumerate(requests(aws, "ec2:AssociateAddress"))
         ]
-        answers = evaluate(asked)
-        assert answers.count("Allowed") == len(MOVED) - 1
-        assert answers[untagged] != "Allowed"
+        results = evaluate(checks)
+        assert results.count("Allowed") == len(MOVE_RESOURCES) - 1
+        assert results[untagged] != "Allowed"
 
 
-def test_an_address_of_another_stack_is_denied(aws: EmbeddedAws) -> None:
-    asked = [
-        (policies(aws, function), Request(action, MOVED[0], {**TAGGED, STACK_TAG: stack}))
+def test_address_of_another_stack_is_denied(aws: EmbeddedAws) -> None:
+    checks = [
+        (policies(aws, function), Request(action, MOVE_RESOURCES[0], {**TAGGED, STACK_TAG: stack}))
         for stack in (aws.site.name, "other")
         for function in ("Arbitration", "Reconciler", "Api")
         for action in ("ec2:AssociateAddress", "ec2:DisassociateAddress")
     ]
-    assert evaluate(asked) == ["Allowed"] * 6 + ["ImplicitlyDenied"] * 6
+    assert evaluate(checks) == ["Allowed"] * 6 + ["ImplicitlyDenied"] * 6
 
 
-class TestWhoMayDoEverything:
-    WIDE = (
+class TestAdministrator:
+    ALLOW_ALL = (
         {"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}},
     )
     NODE = "i-0aaaaaaaaaaaaaaa1"
     SOURCE = build_event_source("aws", "eu-central-1", ACCOUNT, NODE)
 
-    def at_the_bus(self, aws: EmbeddedAws, request: Request, role: str = "") -> Request:
+    def with_bus_policy(self, aws: EmbeddedAws, request: Request, role: str = "") -> Request:
         role = role or request.principal
         policy = aws.stack.resources["Bus"].properties["Policy"]
         context = {**request.context, "aws:PrincipalArn": role}
         return replace(request, context=context, principal=role, resource_policy=policy)
 
-    def test_forges_no_report_and_no_notice(self, aws: EmbeddedAws) -> None:
+    def test_bus_policy_denies_forged_reports_and_notifications(self, aws: EmbeddedAws) -> None:
         forged = [
-            put(aws, says=source, kind=kind, instance=instance)
+            put(aws, source=source, kind=kind, instance=instance)
             for source, kind in ((self.SOURCE, DETAIL_TYPE), ("eip-arbiter", "Address Moved"))
             for instance in ("", "i-0bbbbbbbbbbbbbbb2")
         ]
-        own = put(aws, says=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
+        own = put(aws, source=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
         mixed = {"events:source": [self.SOURCE, "eip-arbiter"]}
         forged.append(replace(own, context={**own.context, **mixed}))
-        asked = [*forged, *(self.at_the_bus(aws, request) for request in forged)]
-        answers = evaluate([(self.WIDE, request) for request in asked])
-        assert answers == ["Allowed"] * 5 + ["ExplicitlyDenied"] * 5
+        checks = [*forged, *(self.with_bus_policy(aws, request) for request in forged)]
+        results = evaluate([(self.ALLOW_ALL, request) for request in checks])
+        assert results == ["Allowed"] * 5 + ["ExplicitlyDenied"] * 5
 
-    def test_while_nodes_and_functions_still_reach_the_bus(self, aws: EmbeddedAws) -> None:
-        report = put(aws, says=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
-        notice = put(aws, says="eip-arbiter", kind="Address Moved")
-        asked = [(node_policy(aws), self.at_the_bus(aws, report))]
+    def test_bus_policy_still_allows_nodes_and_functions(self, aws: EmbeddedAws) -> None:
+        report = put(aws, source=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
+        notification = put(aws, source="eip-arbiter", kind="Address Moved")
+        checks = [(node_policy(aws), self.with_bus_policy(aws, report))]
         for function in ("Arbitration", "Reconciler", "Api"):
             role = aws.stack.resources[function].properties["Role"]
-            asked.append((policies(aws, function), self.at_the_bus(aws, notice, role)))
-        assert evaluate(asked) == ["Allowed"] * 4
+            checks.append((policies(aws, function), self.with_bus_policy(aws, notification, role)))
+        assert evaluate(checks) == ["Allowed"] * 4
 
-    def test_may_call_the_url_which_is_a_documented_limit(self, aws: EmbeddedAws) -> None:
+    def test_may_call_function_url_as_documented_limitation(self, aws: EmbeddedAws) -> None:
         function = aws.functions.get("ArbitrationUrgent").spec.arn
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         request = Request("lambda:InvokeFunctionUrl", function, signed)
-        assert evaluate([(self.WIDE, request)]) == ["Allowed"]
+        assert evaluate([(self.ALLOW_ALL, request)]) == ["Allowed"]
 
 
-class TestANode:
+class TestNodePolicy:
     ME, OTHER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 
     def source(self, instance: str) -> str:
         return build_event_source("aws", "eu-central-1", ACCOUNT, instance)
 
     def test_may_report_for_itself_and_read_the_state(self, aws: EmbeddedAws) -> None:
-        own = put(aws, says=self.source(self.ME), kind=DETAIL_TYPE, instance=self.ME)
+        own = put(aws, source=self.source(self.ME), kind=DETAIL_TYPE, instance=self.ME)
         read = Request("dynamodb:GetItem", table(aws))
         assert evaluate([(node_policy(aws), r) for r in (own, read)]) == ["Allowed"] * 2
 
-    def test_may_call_the_arbiter_by_its_url_and_by_nothing_else(self, aws: EmbeddedAws) -> None:
+    def test_may_invoke_arbiter_only_via_function_url(self, aws: EmbeddedAws) -> None:
         function = aws.functions.get("ArbitrationUrgent").spec.arn
         me = {"ec2:SourceInstanceARN": f"{EC2}:instance/{self.ME}"}
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         by_url = {"lambda:InvokedViaFunctionUrl": "true"}
 
-        def answers(*asked: tuple[str, dict[str, str]]) -> list[str]:
-            requests = [Request(f"lambda:{action}", function, dict(c)) for action, c in asked]
+        def evaluate_calls(*checks: tuple[str, dict[str, str]]) -> list[str]:
+            requests = [Request(f"lambda:{action}", function, dict(c)) for action, c in checks]
             return evaluate([(node_policy(aws), request) for request in requests])
 
-        allowed = answers(
+        allowed = evaluate_calls(
             ("InvokeFunctionUrl", {**me, **signed}), ("InvokeFunction", {**me, **by_url})
         )
         assert allowed == ["Allowed"] * 2
-        denied = answers(
-            # By the API it would write its own identity into the payload.
+        denied = evaluate_calls(
+            # Via the Invoke API, a node could forge the caller's identity in the payload.
             ("InvokeFunction", me),
             ("InvokeFunction", {**me, "lambda:InvokedViaFunctionUrl": "false"}),
-            # Another session of the role could bear an instance's name.
+            # Another session of the role could be named like an instance.
             ("InvokeFunctionUrl", signed),
             ("InvokeFunction", by_url),
         )
         assert "Allowed" not in denied
 
-    def test_may_do_nothing_else(self, aws: EmbeddedAws) -> None:
-        me, mine = self.ME, self.source(self.ME)
-        report = put(aws, says=mine, kind=DETAIL_TYPE, instance=me)
-        mixed = {"events:source": [mine, self.source(self.OTHER)]}
+    def test_all_other_requests_are_denied(self, aws: EmbeddedAws) -> None:
+        me, own_source = self.ME, self.source(self.ME)
+        report = put(aws, source=own_source, kind=DETAIL_TYPE, instance=me)
+        mixed = {"events:source": [own_source, self.source(self.OTHER)]}
         denied = [
-            put(aws, says=self.source(self.OTHER), kind=DETAIL_TYPE, instance=me),
-            put(aws, says="eip-arbiter", kind=DETAIL_TYPE, instance=me),
-            put(aws, says=mine, kind="Address Moved", instance=me),
-            put(aws, says=mine, kind=DETAIL_TYPE, instance=me, to="other"),
-            put(aws, says=mine, kind=DETAIL_TYPE, instance=me, to="default"),
-            # Its credentials, used from elsewhere: there is no instance then.
-            put(aws, says=mine, kind=DETAIL_TYPE),
-            # One entry for itself and one for another node, in the same call.
+            put(aws, source=self.source(self.OTHER), kind=DETAIL_TYPE, instance=me),
+            put(aws, source="eip-arbiter", kind=DETAIL_TYPE, instance=me),
+            put(aws, source=own_source, kind="Address Moved", instance=me),
+            put(aws, source=own_source, kind=DETAIL_TYPE, instance=me, to="other"),
+            put(aws, source=own_source, kind=DETAIL_TYPE, instance=me, to="default"),
+            # If the node's credentials are used elsewhere, the context has no instance.
+            put(aws, source=own_source, kind=DETAIL_TYPE),
+            # One call has an entry for the node itself and an entry for another node.
             replace(report, context={**report.context, **mixed}),
             replace(report, context={"ec2:SourceInstanceARN": f"{EC2}:instance/{me}"}),
             Request("dynamodb:GetItem", table(aws, "other")),
@@ -317,18 +334,18 @@ class TestANode:
             Request("dynamodb:UpdateItem", table(aws)),
             Request("dynamodb:Query", table(aws)),
             Request("ec2:DescribeAddresses", "*"),
-            *(Request("ec2:AssociateAddress", resource, TAGGED) for resource in MOVED),
+            *(Request("ec2:AssociateAddress", resource, TAGGED) for resource in MOVE_RESOURCES),
             Request("lambda:InvokeFunction", aws.functions.get("Api").spec.arn),
         ]
-        answers = evaluate([(node_policy(aws), request) for request in denied])
-        assert [r for r, a in zip(denied, answers, strict=True) if a == "Allowed"] == []
+        results = evaluate([(node_policy(aws), request) for request in denied])
+        assert [r for r, a in zip(denied, results, strict=True) if a == "Allowed"] == []
 
 
-def test_an_operator_may_invoke_the_two_functions_for_people_only(aws: EmbeddedAws) -> None:
+def test_operator_may_invoke_only_api_and_dashboard_functions(aws: EmbeddedAws) -> None:
     own = [aws.stack.resources["OperatorPolicy"].properties["PolicyDocument"]]
     arns = {name: aws.functions.get(name).spec.arn for name in FUNCTIONS}
-    asked = [(own, Request("lambda:InvokeFunction", arn)) for arn in arns.values()]
-    allowed = [answer == "Allowed" for answer in evaluate(asked)]
+    checks = [(own, Request("lambda:InvokeFunction", arn)) for arn in arns.values()]
+    allowed = [result == "Allowed" for result in evaluate(checks)]
     assert dict(zip(arns, allowed, strict=True)) == {
         "Arbitration": False,
         "ArbitrationUrgent": False,
@@ -338,19 +355,19 @@ def test_an_operator_may_invoke_the_two_functions_for_people_only(aws: EmbeddedA
     }
 
 
-def test_an_operator_finds_the_function_and_the_dashboard(aws: EmbeddedAws) -> None:
+def test_operator_may_read_only_own_stack_and_dashboard(aws: EmbeddedAws) -> None:
     own = [aws.stack.resources["OperatorPolicy"].properties["PolicyDocument"]]
     here = f"{aws.region}:{aws.account_id}"
     stack = f"arn:aws:cloudformation:{here}:stack"
-    board = f"arn:aws:cloudwatch::{aws.account_id}:dashboard"
+    dashboard = f"arn:aws:cloudwatch::{aws.account_id}:dashboard"
     allowed = [
         Request("cloudformation:DescribeStacks", f"{stack}/{aws.site.name}/local"),
-        Request("cloudwatch:GetDashboard", f"{board}/{aws.site.name}-{aws.region}"),
+        Request("cloudwatch:GetDashboard", f"{dashboard}/{aws.site.name}-{aws.region}"),
         Request("logs:GetQueryResults", "*"),
     ]
     denied = [
         Request("cloudformation:DescribeStacks", f"{stack}/other/local"),
-        Request("cloudwatch:GetDashboard", f"{board}/other"),
+        Request("cloudwatch:GetDashboard", f"{dashboard}/other"),
     ]
-    answers = evaluate([(own, request) for request in (*allowed, *denied)])
-    assert [answer == "Allowed" for answer in answers] == [True, True, True, False, False]
+    results = evaluate([(own, request) for request in (*allowed, *denied)])
+    assert [result == "Allowed" for result in results] == [True, True, True, False, False]

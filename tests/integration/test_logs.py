@@ -1,4 +1,4 @@
-"""The log as Lambda and CloudWatch read it: timestamps, levels, and what a person's query finds."""
+"""Tests of the log as Lambda and CloudWatch read it: timestamps, levels and query results."""
 
 from __future__ import annotations
 
@@ -29,36 +29,36 @@ TIMED_OUT = {
     "type": "platform.report",
     "record": {"requestId": "1", "status": "timeout", "metrics": {"durationMs": 9000}},
 }
-"""What Lambda writes at WARN of an invocation that it ended, in a log of JSON lines."""
+"""The JSON record that Lambda logs at level WARN when an invocation times out."""
 KILLED = {**TIMED_OUT, "record": {**TIMED_OUT["record"], "status": "error"}}  # type: ignore[dict-item]
-WELL = {**TIMED_OUT, "record": {**TIMED_OUT["record"], "status": "success"}}  # type: ignore[dict-item]
+SUCCEEDED = {**TIMED_OUT, "record": {**TIMED_OUT["record"], "status": "success"}}  # type: ignore[dict-item]
 
 
-def _at(line: dict[str, Any], field: str) -> Any:
-    found: Any = line
+def _get_field(line: dict[str, Any], field: str) -> Any:
+    value: Any = line
     for key in field.split("."):
-        found = found.get(key) if isinstance(found, dict) else None
-    return found
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
 
 
-def finds(query: str, line: dict[str, Any]) -> bool:
-    """Whether a query's filter, which is a list of conditions with `or`, lets a line pass."""
-    (wanted,) = re.findall(r"filter ([^|]+)", query)
-    conditions = [_CONDITION.fullmatch(part.strip()) for part in wanted.split(" or ")]
-    assert all(conditions), f"this test does not understand {wanted}"
-    return any(_holds(found, line) for found in conditions if found)
+def matches_query(query: str, line: dict[str, Any]) -> bool:
+    """Return True if a log line matches a query's filter, whose conditions are joined by `or`."""
+    (expression,) = re.findall(r"filter ([^|]+)", query)
+    conditions = [_CONDITION.fullmatch(part.strip()) for part in expression.split(" or ")]
+    assert all(conditions), f"unsupported filter: {expression}"
+    return any(_matches_condition(condition, line) for condition in conditions if condition)
 
 
-def _holds(found: re.Match[str], line: dict[str, Any]) -> bool:
-    if found["present"]:
-        return _at(line, found["present"]) is not None
-    if found["one"]:
-        return bool(_at(line, found["one"]) == found["value"].strip("'\""))
-    return _at(line, found["field"]) in re.findall(r"\w+", found["values"])
+def _matches_condition(condition: re.Match[str], line: dict[str, Any]) -> bool:
+    if condition["present"]:
+        return _get_field(line, condition["present"]) is not None
+    if condition["one"]:
+        return bool(_get_field(line, condition["one"]) == condition["value"].strip("'\""))
+    return _get_field(line, condition["field"]) in re.findall(r"\w+", condition["values"])
 
 
 def queries() -> dict[str, str]:
-    """The query of the dashboard, and the one that the runbook tells."""
+    """Return the log queries of the dashboard and of the runbook."""
     (dashboard,) = re.findall(r'"query": "(.+?)"}}', (ROOT / "template.yaml").read_text())
     text = (ROOT / "docs/runbook.md").read_text()
     (runbook,) = re.findall(r"```\n(filter .+?)```", text, re.DOTALL)
@@ -68,28 +68,28 @@ def queries() -> dict[str, str]:
 def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_failures(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
-    """Lambda takes the level of no other line."""
+    """Lambda honors a line's level only if the line has an RFC 3339 timestamp."""
     cluster.settle_on_n1()
     aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
     cluster.say(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
     older = replace(claim, incarnation=0)
-    said = [*lines(cluster.say(claim)), *lines(cluster.say(older))]
+    log_lines = [*lines(cluster.say(claim)), *lines(cluster.say(older))]
     shown = {"INFO": True, "WARNING": False, "ERROR": True}
-    assert {line["level"] for line in said} == set(shown)
-    for line in said:
+    assert {line["level"] for line in log_lines} == set(shown)
+    for line in log_lines:
         assert RFC_3339.fullmatch(line["timestamp"])
         at = dt.datetime.fromisoformat(line["timestamp"])
         assert abs((dt.datetime.now(dt.UTC) - at).total_seconds()) < 60
-        assert finds(queries()["dashboard"], line) == shown[line["level"]]
+        assert matches_query(queries()["dashboard"], line) == shown[line["level"]]
 
 
-@pytest.mark.parametrize("where", ["dashboard", "runbook"])
-def test_a_time_out_is_found_though_it_has_no_level(where: str) -> None:
-    query = queries()[where]
-    assert finds(query, TIMED_OUT)
-    assert finds(query, KILLED)
-    assert not finds(query, WELL)
+@pytest.mark.parametrize("query_name", ["dashboard", "runbook"])
+def test_query_finds_timeouts_and_crashes_although_they_have_no_level(query_name: str) -> None:
+    query = queries()[query_name]
+    assert matches_query(query, TIMED_OUT)
+    assert matches_query(query, KILLED)
+    assert not matches_query(query, SUCCEEDED)
 
 
 def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(

@@ -1,4 +1,4 @@
-"""A stack update while a failover is under way: old and new version carry the same move on."""
+"""Tests of stack updates during a failover, in which both versions work on the same move."""
 
 from __future__ import annotations
 
@@ -28,61 +28,63 @@ Update = Callable[..., Stack]
 
 @pytest.fixture
 def update(aws: EmbeddedAws) -> Iterator[Update]:
-    """Updates the stack with other parameters, and takes it back in the end."""
+    """Provide a function that updates the stack's parameters, and restore them after the test."""
 
-    def to(**parameters: str) -> Stack:
+    def apply(**parameters: str) -> Stack:
         translation = translate(ROOT / "template.yaml", parameters)
         updated = Stack(translation, aws.site, former=aws.stack)
         updated.deploy()
         aws.stack = updated
         return updated
 
-    yield to
-    to()
+    yield apply
+    apply()
 
 
-def released(cluster: Cluster) -> None:
-    """n1 lets go of its address, as at a planned stop."""
+def release_address(cluster: Cluster) -> None:
+    """Report that n1 has released its address, as in a planned stop."""
     cluster.say(cluster.report("n1", state="stopped", public_ips=(cluster.public_ip,)))
 
 
-def eventually(look: Callable[[], Any], what: str, seconds: float = 15) -> None:
+def eventually(condition: Callable[[], Any], description: str, seconds: float = 15) -> None:
     deadline = time.monotonic() + seconds
-    while not look():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+    while not condition():
+        assert time.monotonic() < deadline, (
+            f"timed out after {seconds} s waiting until {description}"
+        )
         time.sleep(0.02)
 
 
-def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
+def test_update_during_ec2_call_loses_no_report_or_history_entry(
     aws: EmbeddedAws, cluster: Cluster, invocations: Invocations, update: Update
 ) -> None:
     cluster.settle_on_n1()
-    released(cluster)
+    release_address(cluster)
     since = aws.journal.now()
-    held = aws.faults.set(
+    delay = aws.faults.set(
         "slow", principal="Arbitration", operation="AssociateAddress", seconds=30, times=1
     )
     first = cluster.put(cluster.claims("n2", lost=()))
-    eventually(lambda: held.hits == 1, "the call to EC2 is held back")
+    eventually(lambda: delay.hits == 1, "the EC2 call is delayed")
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     before = cluster.table().keys()
     update(DriftSeconds="40", LogRetentionDays="7")
     meanwhile = [cluster.put(cluster.claims("n2", lost=())) for _ in range(3)]
     for event in meanwhile:
-        (taken,) = invocations.of_event(event)
-        assert taken.error is None
-    assert cluster.moves(since) == [], "nobody else made the move in the meantime"
-    held.clear()
-    (carried_on,) = invocations.of_event(first)
-    assert carried_on.error is None
-    # A slow machine lets the held call time out. The same invocation tries once more, or a later
-    # claim does.
+        (invocation,) = invocations.of_event(event)
+        assert invocation.error is None
+    assert cluster.moves(since) == [], "another invocation made the move"
+    delay.clear()
+    (first_invocation,) = invocations.of_event(first)
+    assert first_invocation.error is None
+    # On a slow machine, the delayed call times out. Either the same invocation or a later claim
+    # then retries the move.
     eventually(
         lambda: (
             cluster.address.phase is Phase.SETTLED
             or (cluster.say(cluster.claims("n2", lost=())).error is not None)
         ),
-        "the move is carried on",
+        "the move is completed",
     )
     assert cluster.address.term == 2
     assert cluster.world.holder() == "n2"
@@ -92,10 +94,10 @@ def test_an_update_while_a_move_waits_for_ec2_loses_no_report_and_no_line(
     assert cluster.granted_terms() == [1, 2]
     assert before <= cluster.table().keys()
     assert aws.functions.get("Arbitration").spec.environment["DRIFT_SECONDS"] == "40"
-    assert cluster.say(cluster.runs("n2")).error is None, "by the new version"
+    assert cluster.say(cluster.runs("n2")).error is None, "the new version failed"
 
 
-def test_a_move_that_the_old_version_began_is_resumed_by_the_new_one(
+def test_move_started_by_old_version_is_resumed_by_new_version(
     aws: EmbeddedAws, cluster: Cluster, local: Local, update: Update
 ) -> None:
     local.settle_on_n1(cluster)
@@ -118,7 +120,7 @@ def test_a_move_that_the_old_version_began_is_resumed_by_the_new_one(
     assert cluster.granted_terms() == [1, 2]
 
 
-def test_a_stack_that_was_rolled_back_reads_what_the_newer_one_wrote(
+def test_rolled_back_stack_reads_state_written_by_newer_version(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -128,7 +130,7 @@ def test_a_stack_that_was_rolled_back_reads_what_the_newer_one_wrote(
     assert cluster.world.holder() == "n2"
 
 
-def test_an_environment_of_the_old_version_takes_nothing_new(
+def test_update_replaces_execution_environments_of_old_version(
     aws: EmbeddedAws, cluster: Cluster, update: Update
 ) -> None:
     cluster.settle_on_n1()
@@ -140,7 +142,9 @@ def test_an_environment_of_the_old_version_takes_nothing_new(
     assert not any(environment.alive for environment in old)
 
 
-def test_what_this_aws_cannot_update_is_refused_by_name(aws: EmbeddedAws, update: Update) -> None:
+def test_emulator_refuses_unsupported_update_and_names_the_resource(
+    aws: EmbeddedAws, update: Update
+) -> None:
     update(NotifyEmail="somebody@example.com")
     with pytest.raises(TemplateError, match=r"cannot delete.*EmailSubscription"):
         update()

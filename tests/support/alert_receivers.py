@@ -1,4 +1,4 @@
-"""What people get of the stack's events: its mails, and what the samples hand to pager and chat."""
+"""Shows what the example pager and chat integrations send for the stack's events."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ GIVEN = {
 }
 
 
-def _text(most: int) -> dict[str, Any]:
-    return {"type": "string", "minLength": 1, "maxLength": most}
+def _text(max_length: int) -> dict[str, Any]:
+    return {"type": "string", "minLength": 1, "maxLength": max_length}
 
 
 PAGER = {
@@ -66,22 +66,27 @@ CHAT = {
 
 
 def delivered(sample: str, event: dict[str, Any], **given: str) -> list[dict[str, Any]]:
-    """What the rules of a sample send for an event; it and they are held against their formats."""
+    """Return the payloads that the rules of an example template send for an event.
+
+    The event and the payloads are validated against their schemas. `given` overrides the template's
+    parameters.
+    """
     schema = ROOT / f"events/{event['detail-type'].lower().replace(' ', '-')}.schema.json"
-    strict = json.loads(schema.read_text()) | {"additionalProperties": False}
-    jsonschema.Draft202012Validator(strict).validate(event["detail"])
-    found = []
+    strict_schema = json.loads(schema.read_text()) | {"additionalProperties": False}
+    jsonschema.Draft202012Validator(strict_schema).validate(event["detail"])
+    payloads = []
     for resource in SAMPLES[sample]["Resources"].values():
         rule = resource["Properties"]
         if "EventPattern" in rule and patterns.matches(rule["EventPattern"], event):
             (target,) = rule["Targets"]
-            found.append(json.loads(_payload(_filled(sample, target, given), event)))
+            payloads.append(json.loads(_payload(_resolve_target(sample, target, given), event)))
             if "InputTransformer" in target:
-                jsonschema.validate(found[-1], PAGER if sample == "pager" else CHAT)
-    return found
+                jsonschema.validate(payloads[-1], PAGER if sample == "pager" else CHAT)
+    return payloads
 
 
-def _filled(sample: str, target: dict[str, Any], given: dict[str, str]) -> dict[str, Any]:
+def _resolve_target(sample: str, target: dict[str, Any], given: dict[str, str]) -> dict[str, Any]:
+    """Return a rule's target with the intrinsic functions in its input template resolved."""
     if "InputTransformer" not in target:
         return target
     defaults = {name: p.get("Default") for name, p in SAMPLES[sample]["Parameters"].items()}

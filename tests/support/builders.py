@@ -1,6 +1,6 @@
-"""Builders of snapshots in the field's nouns: a two-node cluster in which all is well, and changes.
+"""Builders for cluster states and reports. The default is a healthy two-node cluster.
 
-Times are milliseconds on the arbiter's clock; `NOW` is the instant of the decision.
+Times are milliseconds on the arbiter's clock. `NOW` is the time of the decision.
 """
 
 from __future__ import annotations
@@ -34,30 +34,34 @@ N1, N2, N3 = instance_id(1), instance_id(2), instance_id(3)
 
 
 def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceState:
-    """The resource on n<number>; what `changes` say of it is taken out of them.
+    """Build the resource's state on node n<number>, and remove its fields from `changes`.
 
-    Pacemaker there would run it: each node's scheduler names its own node as the next one.
+    By default, Pacemaker could run the resource there: each node's scheduler names its own node as
+    the next node.
     """
-    said: dict[str, Any] = {
+    values: dict[str, Any] = {
         "state": "stopped",
         "for_ms": for_ms,
         "could_run": True,
         "next_node": f"n{number}",
     }
-    said |= {
+    values |= {
         key: changes.pop(key)
-        for key in [*said, "reason", "reason_code", "claim", "group"]
+        for key in [*values, "reason", "reason_code", "claim", "group"]
         if key in changes
     }
-    return ResourceState(**said)
+    return ResourceState(**values)
 
 
 def last_report(
     number: int, *, ago_ms: int = 100, state: str = "stopped", **changes: Any
 ) -> LastReport:
-    """A calm report of node n<number>; `state` is the resource's, `for_ms` for how long."""
+    """Build a stored steady-state report of node n<number>.
+
+    `state` is the resource's state, and `for_ms` is how long the resource has been in that state.
+    """
     changes["state"] = state
-    found = resource(number, changes, for_ms=60_000)
+    resource_state = resource(number, changes, for_ms=60_000)
     members = tuple(changes.pop("members", ("n1", "n2")))
     report = LastReport(
         received_at_ms=NOW - ago_ms,
@@ -70,7 +74,7 @@ def last_report(
         quorum_mode="two_node",
         members=members,
         suspects={},
-        resources={"eip": found},
+        resources={"eip": resource_state},
         awaiting=(),
         failing=(),
         public_ips=None,
@@ -79,20 +83,20 @@ def last_report(
 
 
 def node(number: int, report: LastReport | None, **changes: Any) -> Node:
-    """Node n<number> with its last report, or one that never reported."""
-    made = Node(
+    """Build node n<number> with its last report, which is None if the node never reported."""
+    default = Node(
         instance_id=instance_id(number),
         interface_id=f"eni-{number:017x}",
         private_ips=(f"10.0.{number - 1}.10",),
         registered_incarnation=1,
         report=report,
     )
-    return replace(made, **changes)
+    return replace(default, **changes)
 
 
 def address(**changes: Any) -> Address:
-    """The address, settled on n1 under term 7 a minute ago."""
-    made = Address(
+    """Build an address that n1 has held under term 7 for a minute."""
+    default = Address(
         resource="eip",
         allocation_id="eipalloc-00000000000000001",
         ip=PUBLIC_IP,
@@ -104,34 +108,40 @@ def address(**changes: Any) -> Address:
         changed_at_ms=NOW - 60_000,
         rule="R050",
     )
-    return replace(made, **changes)
+    return replace(default, **changes)
 
 
 def refused(instance: str, at_ms: int = NOW) -> dict[str, Reply]:
-    """The answers of an address that this instance claims in a split-brain."""
+    """Return the replies of an address whose claim by `instance` was refused as a split-brain."""
     return {instance: Reply(SPLIT_BRAIN, 1, 1, at_ms)}
 
 
 def snapshot(*nodes: Node, at: Address | None = None) -> ClusterState:
-    """A cluster `web` of these nodes; by default n1 holds and runs, n2 stands by."""
+    """Build the state of the cluster `web` with the given nodes and the address `at`.
+
+    By default, n1 is the holder and runs the resource, and n2 is a standby node.
+    """
     members = nodes or (holding(), standing_by())
     return ClusterState("web", 12, {n.instance_id: n for n in members}, {"eip": at or address()})
 
 
 def holding(number: int = 1, **changes: Any) -> Node:
-    """A node that runs the resource."""
+    """Build a node that runs the resource."""
     return node(number, last_report(number, state="started", **changes))
 
 
 def standing_by(number: int = 2, **changes: Any) -> Node:
-    """A node on which the resource is stopped."""
+    """Build a node on which the resource is stopped."""
     return node(number, last_report(number, **changes))
 
 
 def claiming(
     number: int = 2, *, lost: tuple[str, ...] = ("n1",), alarm_ms: int = 3_500, **changes: Any
 ) -> Node:
-    """A node that starts the resource since it lost sight of others, in alarm for `alarm_ms`."""
+    """Build a node that is starting the resource because the nodes in `lost` are unreachable.
+
+    `alarm_ms` is how long ago the node's challenge began.
+    """
     defaults: dict[str, Any] = {
         "state": "starting",
         "for_ms": 500,
@@ -145,28 +155,28 @@ def claiming(
 
 
 def dead(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:
-    """A node whose last word, long ago, was that it runs the resource."""
+    """Build a node that last reported `silent_ms` ago, when it was running the resource."""
     return holding(number, ago_ms=silent_ms, **changes)
 
 
 def going(state: str, who: Node) -> Node:
-    """EC2 says of this node's instance that it is in `state`."""
+    """Return the node `who` after EC2 has reported that its instance is in `state`."""
     incarnation = who.report.incarnation if who.report else 0
     return replace(who, ec2_event=InstanceStateEvent(state, NOW - 50, incarnation))
 
 
 def decided(cluster: ClusterState, now_ms: int = NOW) -> Decision:
-    """The decision about the only address."""
+    """Return the decision for the cluster's only address."""
     return decide(cluster, "eip", POLICY, now_ms)
 
 
 def node_report(
     number: int = 1, *, seq: int = 1, incarnation: int = 1, **changes: Any
 ) -> NodeReport:
-    """A report as it comes over the wire; `state` and `for_ms` are the resource's."""
-    found = resource(number, changes, for_ms=1_000)
+    """Build a report as an agent sends it. `state` and `for_ms` apply to the resource."""
+    resource_state = resource(number, changes, for_ms=1_000)
     lost = changes.pop("lost", ())
-    made = NodeReport(
+    default = NodeReport(
         cluster_id="web",
         node_name=f"n{number}",
         instance_id=instance_id(number),
@@ -180,6 +190,6 @@ def node_report(
             "online", "n1", True, "two_node", tuple(n for n in ("n1", "n2") if n not in lost)
         ),
         suspects=tuple(Suspect(name, 2_000) for name in lost),
-        resources={"eip": found},
+        resources={"eip": resource_state},
     )
-    return replace(made, **changes)
+    return replace(default, **changes)

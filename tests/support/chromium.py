@@ -1,4 +1,4 @@
-"""A real Chromium without a window, with a profile of its own and nothing that calls home."""
+"""Starts a headless Chromium with its own profile and without background network traffic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ARGUMENTS = (
 
 
 def chromium(profile: Path) -> Chrome:
-    """Starts it; whoever asked for it quits it."""
+    """Start the browser. The caller must call `quit` on the result."""
     options = ChromeOptions()
     options.binary_location = str(shutil.which("chromium"))
     for argument in (*ARGUMENTS, f"--user-data-dir={profile}"):

@@ -1,7 +1,8 @@
-"""One cluster at the embedded AWS whose nodes report when a test says so, and how to look at it.
+"""Drives and inspects one cluster on the AWS emulator, whose nodes report only on demand.
 
-`Cluster` speaks for the nodes: through the bus to the real functions (`say`), or as a value for an
-arbiter in this process (`report`). Nothing here decides anything.
+`Cluster` acts for the nodes. It either sends a report via the event bus to the real functions
+(`say`), or returns the report as a value for an arbiter in this process (`report`). This module
+makes no decisions.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Cluster:
-    """Nodes n1, n2, ... of one cluster; each report takes the next number of its node."""
+    """The nodes n1, n2, ... of one cluster. Each report gets its node's next sequence number."""
 
     aws: EmbeddedAws
     world: World
@@ -49,76 +50,85 @@ class Cluster:
         return self.world.nodes[node].instance_id
 
     def report(self, node: str, **changes: Any) -> NodeReport:
-        """The node's next report; `state` and `for_ms` are the resource's, `lost` whom it lost."""
+        """Build the node's next report.
+
+        `state` and `for_ms` apply to the resource. `lost` names the nodes that are unreachable.
+        """
         self.seqs[node] = self.seqs.get(node, 0) + 1
-        made = node_report(int(node[1:]), **{"seq": self.seqs[node], **changes})
+        default = node_report(int(node[1:]), **{"seq": self.seqs[node], **changes})
         members = tuple(n for n in self.world.nodes if n not in changes.get("lost", ()))
         return replace(
-            made,
-            pacemaker=changes.get("pacemaker", replace(made.pacemaker, members=members)),
+            default,
+            pacemaker=changes.get("pacemaker", replace(default.pacemaker, members=members)),
             cluster_id=changes.get("cluster_id", self.id),
             instance_id=self.instance(node),
             availability_zone=self.world.nodes[node].availability_zone,
         )
 
     def runs(self, node: str, **changes: Any) -> NodeReport:
-        """A calm report of a node that runs the resource and has the address."""
+        """Build a steady-state report of a node that runs the resource and has the address."""
         held = {"state": "started", "for_ms": 60_000, "public_ips": (self.public_ip,)}
         return self.report(node, **{**held, **changes})
 
     def stands_by(self, node: str, **changes: Any) -> NodeReport:
-        """A calm report of a node on which the resource is stopped."""
+        """Build a steady-state report of a node on which the resource is stopped."""
         return self.report(node, **{"public_ips": (), **changes})
 
     def claims(self, node: str, *, lost: tuple[str, ...] = ("n1",), **changes: Any) -> NodeReport:
-        """A report at alert cadence of a node that starts the resource and awaits its grant."""
+        """Build a fast report of a node that is starting the resource and awaits its grant."""
         claim = {"state": "starting", "for_ms": 0, "awaiting": ("eip",), "cause": "claim"}
         return self.report(
             node, **{**claim, "next_report_within_ms": 1_000, "lost": lost, **changes}
         )
 
     def keeps_claiming(self, node: str, **changes: Any) -> NodeReport:
-        """A claim that outlasts a cold start on a busy machine: no agent repeats it here."""
+        """Build a claim that stays valid during a cold start on a busy machine.
+
+        The long report deadline is necessary because no agent repeats the claim in these tests.
+        """
         return self.claims(node, next_report_within_ms=30_000, **changes)
 
-    def put(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
-        """Publishes a report on the bus as its agent would; gives the event's id."""
+    def default_entry(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
+        """Publish a report on the event bus as its agent would, and return the event's ID."""
         node = next(n for n in self.world.nodes.values() if n.instance_id == report.instance_id)
         source = build_event_source("aws", self.aws.region, self.aws.account_id, report.instance_id)
-        put = {
+        default_entry = {
             "EventBusName": self.aws.outputs["BusName"],
             "Source": source,
             "DetailType": DETAIL_TYPE,
             "Detail": json.dumps(report.to_detail()),
         }
         events = self.aws.client("events", principal or node.principal)
-        answer = events.put_events(Entries=[{**put, **entry}])
-        assert answer["FailedEntryCount"] == 0, answer
-        return str(answer["Entries"][0]["EventId"])
+        response = events.put_events(Entries=[{**default_entry, **entry}])
+        assert response["FailedEntryCount"] == 0, response
+        return str(response["Entries"][0]["EventId"])
 
     def say(self, report: NodeReport, **entry: Any) -> Invocation:
-        """Publishes a report and waits for the invocation that took it in."""
+        """Publish a report, and wait for the invocation that processes it."""
         return self.invocations.of_event(self.put(report, **entry))[0]
 
     def settle_on_n1(self) -> None:
-        """All is well: n1 runs the resource and holds the address under term 1, n2 stands by."""
+        """Make n1 the active node and the holder under term 1, and n2 a standby node."""
         self.local.now_ms = int(time.time() * 1000)
         self.local.settle_on_n1(self)
 
     def operate(self, verb: str, **request: Any) -> dict[str, Any]:
-        """The operator's manual invoke; gives what the function answered, without waiting."""
+        """Invoke the API function with the action `verb`, and return the response.
+
+        By default, a failover or switchover does not wait for its outcome.
+        """
         if verb in ("failover", "switchover"):
             request.setdefault("wait_seconds", 0)
-        answer = self.aws.invoke("Api", {"action": verb, "cluster": self.id, **request}).result
-        assert isinstance(answer, dict)
-        return answer
+        response = self.aws.invoke("Api", {"action": verb, "cluster": self.id, **request}).result
+        assert isinstance(response, dict)
+        return response
 
     @property
     def snapshot(self) -> ClusterState:
-        """The state as the shipped store reads it."""
-        found = DynamoDbStore(self.aws.client("dynamodb", "looks"), self.table_name).read(self.id)
-        assert found is not None
-        return found
+        """The cluster's state, as the production store reads it."""
+        state = DynamoDbStore(self.aws.client("dynamodb", "looks"), self.table_name).read(self.id)
+        assert state is not None
+        return state
 
     @property
     def address(self) -> Address:
@@ -126,16 +136,16 @@ class Cluster:
 
     @property
     def holder(self) -> str | None:
-        """The name of the node that the state says holds the address."""
-        found = self.address.holder
-        return next((n.name for n in self.world.nodes.values() if n.instance_id == found), None)
+        """The name of the node that holds the address according to the stored state."""
+        holder_id = self.address.holder
+        return next((n.name for n in self.world.nodes.values() if n.instance_id == holder_id), None)
 
     @property
     def table_name(self) -> str:
         return self.aws.outputs["TableName"]
 
     def table(self) -> dict[tuple[str, str], Item]:
-        """Every item of the table, of all clusters, by its key."""
+        """Return the table's items for all clusters, by key."""
         pages = self.aws.client("dynamodb", "looks").get_paginator("scan")
         return {
             (item["pk"]["S"], item["sk"]["S"]): item
@@ -144,16 +154,16 @@ class Cluster:
         }
 
     def owns(self, item: Item) -> bool:
-        """Whether an item of the table is the cluster's, or points to it."""
+        """Return True if a table item belongs to this cluster or refers to it."""
         return f'"cluster#{self.id}"' in json.dumps(item) or item.get("c") == {"S": self.id}
 
     def item(self) -> Item:
-        """The cluster's state item as it lies in the table."""
+        """Return the cluster's raw state item."""
         return self.table()[f"cluster#{self.id}", "state"]
 
     def history(self, kind: str = "") -> list[Item]:
-        """The lines of the cluster's history, oldest first."""
-        answer = self.aws.client("dynamodb", "looks").query(
+        """Return the cluster's history entries, oldest first."""
+        response = self.aws.client("dynamodb", "looks").query(
             TableName=self.table_name,
             KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
             ExpressionAttributeValues={
@@ -161,17 +171,17 @@ class Cluster:
                 ":history": {"S": "history#"},
             },
         )
-        return [item for item in answer["Items"] if not kind or item["kind"]["S"] == kind]
+        return [item for item in response["Items"] if not kind or item["kind"]["S"] == kind]
 
     def granted_terms(self) -> list[int]:
-        """The terms of the grants in the history, in the order in which they were granted."""
+        """Return the terms of the grants in the history, oldest first."""
         return [int(item["sk"]["S"].split("#")[-2]) for item in self.history("grant")]
 
     def moves(self, since: float = 0.0) -> list[Move]:
-        """What EC2 changed about the address."""
+        """Return the changes that EC2 made to the address's association."""
         allocation_id = self.world.addresses["eip"].allocation_id
         return self.aws.journal.moves(since=since, allocation_id=allocation_id)
 
     def calls(self, since: float, principal: str = "Arbitration") -> list[Call]:
-        """The AWS calls of a function, or of this process's arbiter (`local`)."""
+        """Return the AWS calls of a function, or of the arbiter in this process (`local`)."""
         return self.aws.journal.calls(since=since, principal=principal)

@@ -1,4 +1,4 @@
-"""The dashboard over clusters from memory, at a fixed instant: for tests and for pictures."""
+"""In-memory clusters at a fixed time, for the dashboard's tests and screenshots."""
 
 from __future__ import annotations
 
@@ -34,7 +34,13 @@ MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
 
 @dataclass
 class Clusters:
-    """Implements all that a `Board` reads from."""
+    """A fake of every data source that `Dashboard` reads.
+
+    Attributes:
+        reads: The record of each cluster, by cluster ID.
+        lines: The history entries of each cluster, by cluster ID.
+        seen_outside: The results of the external probes.
+    """
 
     reads: Mapping[str, ClusterRecord]
     lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
@@ -44,8 +50,8 @@ class Clusters:
         return frozenset(self.reads)
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
-        nowhere = "the cluster is not in the table"
-        return [self.reads.get(each, ClusterRecord(each, error=nowhere)) for each in cluster_ids]
+        not_found = "the cluster is not in the table"
+        return [self.reads.get(each, ClusterRecord(each, error=not_found)) for each in cluster_ids]
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         return tuple(self.lines.get(cluster_id, ()))[:limit]
@@ -61,7 +67,7 @@ class Clusters:
 
 
 def board(clusters: Clusters) -> Dashboard:
-    """The shipped board over these."""
+    """Build the production dashboard on top of the given clusters."""
     return Dashboard(
         reader=clusters,
         zones=clusters,
@@ -72,28 +78,29 @@ def board(clusters: Clusters) -> Dashboard:
 
 
 def runs(number: int = 1, **changes: Any) -> Node:
-    """A node that has run the resource for days."""
+    """Build a node that has run the resource for days."""
     return holding(number, **{"for_ms": 3 * DAY_MS, "public_ips": ("203.0.113.10",), **changes})
 
 
 def waits(number: int = 2, **changes: Any) -> Node:
-    """A node that has stood by for days."""
+    """Build a node that has been a standby node for days."""
     return standing_by(number, **{"for_ms": 3 * DAY_MS, "public_ips": (), **changes})
 
 
 def cluster(
     name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **changes: Any
 ) -> ClusterRecord:
-    """A cluster by its name; `at` are changes of its address, all others of the cluster."""
+    """Build a cluster's record. `at` overrides fields of its address, `changes` of its state."""
     number = sum(name.encode()) % 250
-    where = {"changed_at_ms": NOW - 3 * DAY_MS, "ip": f"203.0.113.{number}", **(at or {})}
-    made = snapshot(
-        *(_showing(n, where["ip"]) for n in nodes or (runs(), waits())), at=address(**where)
+    address_fields = {"changed_at_ms": NOW - 3 * DAY_MS, "ip": f"203.0.113.{number}", **(at or {})}
+    state = snapshot(
+        *(_with_public_ip(n, address_fields["ip"]) for n in nodes or (runs(), waits())),
+        at=address(**address_fields),
     )
-    return ClusterRecord(name, replace(made, cluster_id=name, **changes))
+    return ClusterRecord(name, replace(state, cluster_id=name, **changes))
 
 
-def _showing(node: Node, public_ip: Any) -> Node:
+def _with_public_ip(node: Node, public_ip: Any) -> Node:
     report = node.report
     return (
         replace(node, report=replace(report, public_ips=(public_ip,)))
@@ -103,10 +110,10 @@ def _showing(node: Node, public_ip: Any) -> Node:
 
 
 def ill() -> list[ClusterRecord]:
-    """One cluster for each kind of trouble that people meet."""
+    """Build one unhealthy cluster for each common kind of problem."""
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
-    order = FailoverRequest(
+    request = FailoverRequest(
         "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
     )
     banned: dict[str, Any] = {
@@ -137,13 +144,13 @@ def ill() -> list[ClusterRecord]:
             "chat",
             runs(),
             waits(),
-            at={"request": order},
+            at={"request": request},
         ),
     ]
 
 
 def well(count: int) -> list[ClusterRecord]:
-    """Calm clusters, named as people name them."""
+    """Build `count` healthy clusters with realistic names."""
     names = ("api", "auth", "billing", "build", "cache", "db", "dns", "files", "git", "ldap")
     return [cluster(f"{names[n % len(names)]}-{n // len(names) + 1:02d}") for n in range(count)]
 
@@ -153,7 +160,7 @@ def fleet(*reads: ClusterRecord, **more: Any) -> Clusters:
 
 
 def evidence(*nodes: Node) -> str:
-    """The reports of nodes as a line of history keeps them."""
+    """Return the nodes' reports in the format in which a history entry stores them."""
     return json.dumps(
         {
             n.instance_id: {
@@ -169,16 +176,16 @@ def evidence(*nodes: Node) -> str:
 
 
 def moved() -> Clusters:
-    """One cluster, half an hour after its active node lost its power and the other took over."""
+    """Build one cluster that failed over half an hour ago, when its active node lost power."""
     at_ms = NOW - 31 * MINUTE_MS
-    known = evidence(
+    reports = evidence(
         holding(1, ago_ms=NOW - at_ms + 3_940),
         standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
     )
     facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
     text = f"n2 gets 203.0.113.10 (eip) under term 8: {facts.reason}"
-    lines = (
-        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, known, "R070", facts),
+    entries = (
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, reports, "R070", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
             "web fails over automatically again (by alice)", "", "resume",
@@ -197,4 +204,4 @@ def moved() -> Clusters:
         "changed_at_ms": at_ms + 31,
         "ip": "203.0.113.10",
     }
-    return fleet(cluster("web", *nodes, at=at), lines={"web": lines})
+    return fleet(cluster("web", *nodes, at=at), lines={"web": entries})

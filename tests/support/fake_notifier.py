@@ -1,14 +1,14 @@
-"""For tests that do not listen to the bus."""
+"""A fake notifier for tests that do not check notifications."""
 
 from eip_arbiter.arbitration.notifications import Notification
 
 
 class Silent:
-    """An announcer that tells nobody, for an arbiter that has no bus."""
+    """A notifier that discards all notifications, for an arbiter without an event bus."""
 
     def enqueue(self, announcement: Notification) -> None:
-        """Does nothing."""
+        """Discard the notification."""
 
     def flush(self) -> bool:
-        """Loses nothing."""
+        """Report that no notification was lost."""
         return True

@@ -1,6 +1,6 @@
-"""Two clusters in a memory store, which tests hold to the DynamoDB store elsewhere.
+"""The production handlers on top of two in-memory clusters and a fake EC2 that records its calls.
 
-In front of it are the shipped handlers, and a fake EC2 that only notes what it is asked for.
+Other tests verify that the in-memory store behaves like the DynamoDB store.
 """
 
 from __future__ import annotations
@@ -40,9 +40,11 @@ OF_CLUSTER = {
     "web": [builders.instance_id(1), builders.instance_id(2)],
     "other": [builders.instance_id(5), builders.instance_id(6)],
 }
+"""The instance IDs of each cluster."""
 STRANGER = builders.instance_id(9)
+"""An instance that is not tagged for any cluster."""
 CONTEXT = FakeLambdaContext(9_000)
-"""What Lambda's runtime tells a handler of its invocation."""
+"""The context object that Lambda passes to a handler."""
 
 THOROUGH = settings(
     max_examples=60,
@@ -54,13 +56,17 @@ THOROUGH = settings(
 
 @dataclass
 class FakeEc2:
-    """Tags as they are at EC2, and associations as they were asked for; and what a reader needs."""
+    """A fake of EC2 with fixed tags, which also answers the API function's read-only queries.
+
+    Attributes:
+        asked: The allocation ID and interface ID of each `associate` call.
+    """
 
     asked: list[tuple[str, str]] = field(default_factory=list)
 
     @property
     def providers(self) -> dict[str, Any]:
-        """This fake is also the provider of Elastic IPs."""
+        """The address providers. This fake is also the provider of Elastic IPs."""
         return {ELASTIC_IP: self}
 
     def associate(
@@ -122,7 +128,7 @@ class FakeEc2:
 
 
 class Region:
-    """The shipped arbiter behind a shipped handler; time passes with each event."""
+    """The production arbiter and handlers for two clusters. Set `now_ms` to advance the clock."""
 
     def __init__(self) -> None:
         self.now_ms = builders.NOW
@@ -144,7 +150,7 @@ class Region:
         assert self.holders() == {c: instances[0] for c, instances in OF_CLUSTER.items()}
 
     def event(self, cluster_id: str, instance: str, number: int, **changes: Any) -> dict[str, Any]:
-        """A good report's envelope."""
+        """Build the EventBridge event for a valid report."""
         self._seq += 1
         report = builders.node_report(number, seq=self._seq, **changes)
         detail = {**report.to_detail(), "cluster_id": cluster_id, "instance_id": instance}
@@ -155,12 +161,12 @@ class Region:
         ArbitrationHandler(self.arbiter, encode_state_response)(event, CONTEXT)
 
     def operate(self, payload: Any) -> Any:
-        """As an operator would invoke it."""
+        """Invoke the API handler as an operator would."""
         dependencies = Dependencies(self.arbiter, fleet=self, ec2=self.ec2)
         return ApiHandler(dependencies)(payload, CONTEXT)
 
     def list_cluster_ids(self) -> frozenset[str]:
-        """As the verb `list` asks for them."""
+        """Return the cluster IDs for the `list` action."""
         return frozenset(OF_CLUSTER)
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
@@ -178,7 +184,7 @@ class Region:
         return {}
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
-        """Their states, for the same."""
+        """Return the clusters' records for the `list` action."""
         return (ClusterRecord(each, self.store.read(each)) for each in cluster_ids)
 
     def state(self) -> dict[str, ClusterState | None]:
@@ -190,6 +196,7 @@ class Region:
 
 
 def envelope(instance: str, detail: Any) -> dict[str, Any]:
+    """Build the EventBridge event that carries an instance's report."""
     return {
         "version": "0",
         "id": "event-1",
@@ -204,7 +211,7 @@ def envelope(instance: str, detail: Any) -> dict[str, Any]:
 
 
 def request(instance: str, detail: Any) -> dict[str, Any]:
-    """What Lambda gives the function for a call of its URL that an instance has signed."""
+    """Build the Lambda event for a function URL request that an instance has signed."""
     return {
         "version": "2.0",
         "requestContext": {
@@ -231,4 +238,4 @@ JSON = st.recursive(
     ),
     max_leaves=8,
 )
-"""Anything that JSON can say, with words that mean something here among it."""
+"""Any JSON value. The strings include some that are meaningful to the arbiter."""

@@ -25,7 +25,7 @@ def format_log_line(message: str, fields: Mapping[str, Any]) -> str:
 
 @dataclass
 class Told:
-    """Records every call to the telemetry port.
+    """A fake that records every call to the telemetry port.
 
     Attributes:
         said: One `(kind, label, text)` for each call. The label is the rule, metric or rejection
@@ -53,7 +53,7 @@ class Told:
 
     def of(self, kind: str) -> list[str]:
         """Return the labels of the calls of one kind, in order."""
-        return [label for said, label, _ in self.said if said == kind]
+        return [label for call_kind, label, _ in self.said if call_kind == kind]
 
     def __str__(self) -> str:
         return "\n".join(" ".join(entry) for entry in self.said)

@@ -1,4 +1,4 @@
-"""A fleet in the state table: copies of one settled cluster, some of them ill."""
+"""Fills the state table with copies of one healthy cluster, some of which can be made unhealthy."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from support.cluster_driver import Cluster
 
 Item = dict[str, Any]
-AT_ONCE = 25
-"""So many items DynamoDB writes in one call."""
+MAX_BATCH_ITEMS = 25
+"""The maximum number of items in one DynamoDB `BatchWriteItem` call."""
 
 
 @contextmanager
@@ -22,19 +22,19 @@ def fleet(
 ) -> Iterator[None]:
     """Build copies of this cluster for the reconciler; `changes` make some of them unhealthy."""
     client = cluster.aws.client("dynamodb", "lab")
-    memory = DynamoDbFleetStore(client, cluster.table_name)
-    before, calm = memory.list_cluster_ids(), cluster.item()
+    store = DynamoDbFleetStore(client, cluster.table_name)
+    original_ids, healthy_item = store.list_cluster_ids(), cluster.item()
     items = []
     for name in names:
-        item = {**deepcopy(calm), "pk": {"S": f"cluster#{name}"}}
+        item = {**deepcopy(healthy_item), "pk": {"S": f"cluster#{name}"}}
         if changes and name in changes:
             changes[name](item)
         items.append(item)
-    for begin in range(0, len(items), AT_ONCE):
-        puts = [{"PutRequest": {"Item": item}} for item in items[begin : begin + AT_ONCE]]
+    for start in range(0, len(items), MAX_BATCH_ITEMS):
+        puts = [{"PutRequest": {"Item": item}} for item in items[start : start + MAX_BATCH_ITEMS]]
         client.batch_write_item(RequestItems={cluster.table_name: puts})
-    memory.save_cluster_ids(frozenset(names))
+    store.save_cluster_ids(frozenset(names))
     try:
         yield
     finally:
-        memory.save_cluster_ids(before)
+        store.save_cluster_ids(original_ids)

@@ -1,4 +1,4 @@
-"""What invocations leave behind: their log lines, their metrics, and dead letters."""
+"""Helpers to inspect Lambda invocations: their log lines, metrics and dead letters."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Item = dict[str, Any]
 
 
 class Invocations:
-    """The invocations that ended, and waiting for the one that a test caused."""
+    """Records finished invocations, so that a test can wait for the one that it caused."""
 
     def __init__(self, aws: EmbeddedAws) -> None:
         self._ended: list[tuple[Any, Invocation]] = []
@@ -28,30 +28,33 @@ class Invocations:
             self._news.notify_all()
 
     def matching(self, wanted: Callable[[Any], bool]) -> list[Invocation]:
-        """Those whose payload is wanted, in the order in which they ended."""
+        """Return the invocations whose payload satisfies `wanted`, in order of completion."""
         return [invocation for payload, invocation in self._ended if wanted(payload)]
 
     def wait(
         self, wanted: Callable[[Any], bool], count: int = 1, seconds: float = 20
     ) -> list[Invocation]:
-        """Waits until so many have ended; fails when they do not."""
+        """Wait until `count` matching invocations have finished, and fail on a timeout."""
         with self._news:
             done = self._news.wait_for(lambda: len(self.matching(wanted)) >= count, seconds)
-        found = self.matching(wanted)
-        assert done, f"{len(found)} of {count} invocations ended within {seconds} s"
-        return found
+        finished = self.matching(wanted)
+        assert done, f"{len(finished)} of {count} invocations ended within {seconds} s"
+        return finished
 
     @staticmethod
     def eventually(look: Callable[[], list[Item]], seconds: float = 5) -> list[Item]:
-        """The first that is there of what follows an invocation; nothing tells when it is."""
+        """Poll `look` until it returns a nonempty result, and return that result.
+
+        Use this for side effects that follow an invocation and have no completion signal.
+        """
         deadline = time.monotonic() + seconds
-        while not (found := look()):
-            assert time.monotonic() < deadline, f"nothing within {seconds} s"
+        while not (result := look()):
+            assert time.monotonic() < deadline, f"no result within {seconds} s"
             time.sleep(0.01)
-        return found
+        return result
 
     def of_event(self, event_id: str, count: int = 1) -> list[Invocation]:
-        """Waits for the invocations that took in one event."""
+        """Wait for the invocations that processed one event."""
         return self.wait(lambda payload: _id(payload) == event_id, count)
 
 
@@ -60,7 +63,7 @@ def _id(payload: Any) -> Any:
 
 
 def rules(invocation: Invocation) -> list[str]:
-    """The rule ids that an invocation's log lines name, in order."""
+    """Return the rule IDs in an invocation's log lines, in order."""
     return [line.data["rule"] for line in invocation.logs if line.data and "rule" in line.data]
 
 
@@ -73,14 +76,14 @@ def messages(invocation: Invocation) -> str:
 
 
 def lines(invocation: Invocation, level: str = "*") -> list[Item]:
-    """An invocation's log lines, metrics apart."""
-    said = [line.data for line in invocation.logs if line.data and "message" in line.data]
-    return [line for line in said if level in ("*", line["level"])]
+    """Return an invocation's log lines, excluding metrics."""
+    logged = [line.data for line in invocation.logs if line.data and "message" in line.data]
+    return [line for line in logged if level in ("*", line["level"])]
 
 
 def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
-    """The embedded metrics of an invocation: name, dimension, its value, the metric's value."""
-    found = []
+    """Return an invocation's embedded metrics as (name, dimension, dimension value, value)."""
+    result = []
     for line in invocation.logs:
         for directive in (line.data or {}).get("_aws", {}).get("CloudWatchMetrics", []):
             assert line.data is not None
@@ -88,25 +91,25 @@ def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
             for metric in directive["Metrics"]:
                 value = line.data[metric["Name"]]
                 amount = value[0] if isinstance(value, list) else value
-                found.append((metric["Name"], dimension, line.data[dimension], amount))
-    return found
+                result.append((metric["Name"], dimension, line.data[dimension], amount))
+    return result
 
 
-def refused(answer: Item) -> str:
-    """Why an operator's request was refused."""
-    assert answer["outcome"] == "refused"
-    assert answer.keys() - {"reason"} == {"outcome", "reason_code", "message"}
-    return str(answer["message"])
+def refused(response: Item) -> str:
+    """Assert that an API response is a refusal, and return its message."""
+    assert response["outcome"] == "refused"
+    assert response.keys() - {"reason"} == {"outcome", "reason_code", "message"}
+    return str(response["message"])
 
 
 def dead_letters(aws: EmbeddedAws) -> list[Item]:
-    """Takes every message out of the dead-letter queue."""
+    """Remove and return all messages in the dead-letter queue."""
     sqs, url = aws.client("sqs", "looks"), aws.stack.resources["DeadLetters"].ref
     return list(_drain(sqs, url))
 
 
 def _drain(sqs: Any, url: str) -> Iterator[Item]:
-    while found := sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10).get("Messages"):
-        for message in found:
+    while batch := sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10).get("Messages"):
+        for message in batch:
             sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
             yield json.loads(message["Body"])

@@ -1,7 +1,7 @@
-"""The shipped arbiter in this process: at an instant that the test sets, interrupted where it says.
+"""Runs the production arbiter in this process, with a controlled clock and injected crashes.
 
-It has the shipped adapters and client settings and the environment that the template gives. Nothing
-here decides anything.
+The arbiter uses the production adapters and client settings, and the environment variables from the
+template. This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -34,11 +34,16 @@ from support.lambda_context import FakeLambdaContext
 
 
 class CrashedHere(Exception):
-    """The process ended right after an AWS call."""
+    """Simulates a crash of the process immediately after an AWS call."""
 
 
 class Calls:
-    """The AWS calls of an arbiter in this process: counted, and interrupted where a test says."""
+    """Records the AWS calls of an arbiter in this process, and injects crashes.
+
+    Attributes:
+        made: The operation names of the calls so far.
+        crash_after: The number of calls after which `CrashedHere` is raised, or None.
+    """
 
     def __init__(self, *clients: Any) -> None:
         self.made: list[str] = []
@@ -57,9 +62,9 @@ SETTLED_NODES = 2
 
 @dataclass(frozen=True)
 class Settled:
-    """The items of a cluster of two in which all is well, as text, to be copied to others.
+    """The serialized items of a healthy two-node cluster, which can be copied to other clusters.
 
-    To get there by reports takes twenty calls, and most tests begin there.
+    Most tests start from this state, and reaching it through reports takes twenty calls.
     """
 
     items: str
@@ -71,23 +76,23 @@ class Settled:
     def of(cls, cluster: Cluster, now_ms: int) -> Self:
         assert (cluster.address.term, cluster.world.holder()) == (1, "n1")
         items = json.dumps([item for item in cluster.table().values() if cluster.owns(item)])
-        return cls(items, _names(cluster), dict(cluster.seqs), now_ms)
+        return cls(items, _get_identifiers(cluster), dict(cluster.seqs), now_ms)
 
     def copy_to(self, cluster: Cluster, now_ms: int) -> None:
-        """Writes the items with the other cluster's names and times; associates its address."""
+        """Write the items with another cluster's IDs and times, and associate its address."""
         cluster.world.associate("n1")
         text = self.items
-        for name, other in zip(self.names, _names(cluster), strict=True):
+        for name, other in zip(self.names, _get_identifiers(cluster), strict=True):
             text = text.replace(name, other)
-        later_ms = now_ms - self.at_ms
-        text = re.sub(r"\b1[0-9]{12}\b", lambda found: str(int(found[0]) + later_ms), text)
+        offset_ms = now_ms - self.at_ms
+        text = re.sub(r"\b1[0-9]{12}\b", lambda match: str(int(match[0]) + offset_ms), text)
         for item in json.loads(text):
             cluster.aws.client("dynamodb", "lab").put_item(TableName=cluster.table_name, Item=item)
         cluster.seqs.update(self.seqs)
 
 
-def _names(cluster: Cluster) -> tuple[str, ...]:
-    """All that tells a settled cluster from another one."""
+def _get_identifiers(cluster: Cluster) -> tuple[str, ...]:
+    """Return the identifiers that distinguish one healthy cluster's items from another's."""
     return (
         f'"cluster#{cluster.id}"',
         f'{{"S": "{cluster.id}"}}',
@@ -100,7 +105,13 @@ def _names(cluster: Cluster) -> tuple[str, ...]:
 
 
 class Local:
-    """The shipped arbiter in this process, at an instant that the test sets."""
+    """The production arbiter in this process, on a clock that the test controls.
+
+    Attributes:
+        now_ms: The arbiter's current time.
+        told: The recorded log lines and metrics.
+        calls: The recorded DynamoDB and EC2 calls.
+    """
 
     def __init__(self, aws: EmbeddedAws) -> None:
         self.now_ms = int(time.time() * 1000)
@@ -136,16 +147,16 @@ class Local:
         self._arbiter = arbiter
 
     def hear(self, report: NodeReport, after_seconds: float = 0.1) -> None:
-        """A report comes in, so long after what came before it."""
+        """Advance the clock by `after_seconds`, and deliver a report to the arbiter."""
         self.wait(after_seconds)
         self.arbiter.on_report(report, self.now_ms)
 
     def wait(self, seconds: float) -> None:
-        """Lets time pass; nobody really waits."""
+        """Advance the clock without sleeping."""
         self.now_ms += int(seconds * 1000)
 
     def operate(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
-        """An operator's request comes in."""
+        """Advance the clock slightly, and pass an operator's request to the API."""
         self.wait(0.1)
         return self.dispatch(payload, invocation_id)
 
@@ -156,7 +167,7 @@ class Local:
     def dispatch(
         self, payload: Any, invocation_id: str = "request-1", **overrides: Any
     ) -> dict[str, Any]:
-        """Pass a request to the shipped API now. A refusal raises `RefusedError`.
+        """Pass a request to the API immediately. A refusal raises `RefusedError`.
 
         `overrides` replace fields of `Dependencies`. A failover request waits for its outcome only
         if they include `sleep`, because nothing else advances the clock in the meantime.
@@ -169,31 +180,32 @@ class Local:
         return dispatch(replace(dependencies, **overrides), payload, context)
 
     def announcer(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
-        """The shipped announcer, with clients for the embedded AWS."""
+        """Build the production notifier with clients for the AWS emulator."""
         settings = replace(self.settings, **changes)
-        made = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.told)
-        made.sns = client(aws, "sns", EVENTS_CONFIG)
-        return made
+        notifier = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.told)
+        notifier.sns = client(aws, "sns", EVENTS_CONFIG)
+        return notifier
 
     def order(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
-        """An operator's order comes in, by default `ops-1`."""
+        """Submit a failover request, whose ID is `ops-1` by default."""
         request = {"action": "failover", "cluster": cluster.id, "request_id": "ops-1"}
         return self.operate({**request, "target": target, **more})
 
     def switch_over(self, cluster: Cluster, target: str = "n2", **more: Any) -> None:
-        """An order, and all that the nodes report until it is over."""
+        """Submit a failover request, and deliver the reports that complete it."""
         self.order(cluster, target, **more)
         self.hear(cluster.stands_by(str(cluster.holder)))
         self.hear(cluster.claims(target, lost=()))
         self.hear(cluster.runs(target, for_ms=0))
 
     def settle_on_n1(self, cluster: Cluster) -> None:
-        """All is well: n1 runs the resource and holds the address under term 1, others stand by.
+        """Make n1 the active node and the holder under term 1, and the others standby nodes.
 
-        The first cluster gets there by its reports, the ones after it by a copy of its items.
+        The first cluster reaches this state through reports. Later two-node clusters get a copy of
+        the first cluster's items.
         """
         if self._settled is None or len(cluster.world.nodes) != SETTLED_NODES:
-            # Its start ended after the grant, so that n1 is known to have a way to AWS.
+            # The start on n1 completes after the grant, which proves that n1 can reach AWS.
             self.wait(-0.001)
             self.hear(cluster.claims("n1", lost=()))
             for node in list(cluster.world.nodes)[1:]:
@@ -204,24 +216,24 @@ class Local:
                 self._settled = Settled.of(cluster, self.now_ms)
         else:
             self._settled.copy_to(cluster, self.now_ms)
-        # As of nodes that were registered long ago.
+        # Reset the backoff, as if the nodes had registered long ago.
         self.arbiter = replace(self.arbiter, describe_backoff=DescribeBackoff())
         self.forget()
 
     def n1_dies(self, cluster: Cluster) -> NodeReport:
-        """Lets n1 be silent until its time is over; gives the claim of n2 that will prevail."""
+        """Let n1 stay silent until n2's challenge times out, and return n2's winning claim."""
         self.hear(cluster.claims("n2"))
         self.wait(self.arbiter.policy.challenge_timeout_ms / 1000)
         self.forget()
         return cluster.claims("n2", for_ms=3_000)
 
     def forget(self) -> None:
-        """Counts calls and keeps sentences from here on."""
+        """Clear the recorded AWS calls and telemetry."""
         self.told.said.clear()
         self.calls.made.clear()
 
     def crashes(self, after: int, what: Callable[[], object]) -> None:
-        """Does something, and ends after so many AWS calls."""
+        """Call `what`, and simulate a crash after `after` AWS calls."""
         self.calls.made.clear()
         self.calls.crash_after = after
         try:
@@ -234,10 +246,10 @@ class Local:
 
 
 def client(aws: EmbeddedAws, service: str, config: Any) -> Any:
-    """A client of this process, whose calls are the principal `local`'s."""
+    """Create a client whose calls the AWS emulator attributes to the principal `local`."""
     key, secret = aws.credentials("local")
     return boto3.client(
-        service,  # type: ignore[call-overload] # the stubs know each service by a literal
+        service,  # type: ignore[call-overload] # the stubs require a literal service name
         region_name=aws.region,
         endpoint_url=aws.endpoint_url,
         aws_access_key_id=key,

@@ -1,4 +1,4 @@
-"""The shipped watch in this process, at instants that a test sets."""
+"""Runs the production reconciler in this process, on a clock that the test controls."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ from support.lambda_context import FakeLambdaContext
 from support.local_arbiter import Local
 
 CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
+"""The gauges of a healthy fleet."""
 
 
 class Heard:
-    """An announcer that keeps what it is given, but for heartbeats."""
+    """A notifier that records all notifications except heartbeats in `said`."""
 
     def __init__(self) -> None:
         self.said: list[Notification] = []
@@ -40,7 +41,7 @@ class Heard:
 
 
 class OnlyOne(Ec2):
-    """EC2 as it would be if there were no other cluster."""
+    """An EC2 adapter whose tag scan returns only one cluster."""
 
     def __init__(self, client: Any, cluster_id: str, providers: Providers | None = None) -> None:
         super().__init__(client)
@@ -48,13 +49,13 @@ class OnlyOne(Ec2):
         self._cluster_id = cluster_id
 
     def scan_tags(self, cluster_id: str | None = None) -> TagScan:
-        found = super().scan_tags(cluster_id)
-        mine = {c: tagged for c, tagged in found.clusters.items() if c == self._cluster_id}
-        return replace(found, clusters=mine)
+        scan = super().scan_tags(cluster_id)
+        own_cluster = {c: tagged for c, tagged in scan.clusters.items() if c == self._cluster_id}
+        return replace(scan, clusters=own_cluster)
 
 
 class Forgetful(DynamoDbFleetStore):
-    """A memory that begins without any cluster, since the table has those of other tests."""
+    """A fleet store that starts with no clusters, because other tests share the table."""
 
     kept: frozenset[str] = frozenset()
 
@@ -65,12 +66,18 @@ class Forgetful(DynamoDbFleetStore):
         self.kept = cluster_ids
 
     def record_run(self, at_ms: int) -> int:  # noqa: ARG002
-        """Tests let hours pass between two looks, and mean no outage by that."""
+        """Report no gap, because tests skip hours between runs without simulating an outage."""
         return 0
 
 
 class Watched:
-    """The shipped watch in this process, over one cluster."""
+    """The production reconciler in this process, limited to one cluster.
+
+    Attributes:
+        watch: The reconciler.
+        heard: The notifier that records the notifications.
+        gauges: The gauges that each run published.
+    """
 
     def __init__(self, local: Local, cluster: Cluster) -> None:
         self.local, self.cluster = local, cluster
@@ -85,27 +92,29 @@ class Watched:
         )
 
     def look(self, after_seconds: float = 60) -> dict[str, int]:
+        """Advance the clock, run the reconciler once, and return its result."""
         self.local.wait(after_seconds)
         context = FakeLambdaContext(self.local.timeouts_ms["Reconciler"])
         return self.watch({}, context)
 
     def calm(self, **of_n2: Any) -> None:
-        """Both nodes report, as they do between two looks."""
+        """Deliver a steady-state report from both nodes, as happens between two runs."""
         self.local.hear(self.cluster.runs("n1"))
         self.local.hear(self.cluster.stands_by("n2", **of_n2))
 
     @property
     def seen(self) -> CheckResult:
+        """The stored result of the last check."""
         return self.watch.fleet_store.read_last_check(self.cluster.id)
 
     @property
     def problems(self) -> str:
-        """The reasons of all that the last look found."""
-        episodes = self.seen.alerts.values()
-        return " ".join(each.problem.details for each in episodes if not each.cleared_at_ms)
+        """The details of all problems that the last check found."""
+        alerts = self.seen.alerts.values()
+        return " ".join(each.problem.details for each in alerts if not each.cleared_at_ms)
 
 
-def writable(memory: FleetReader) -> DynamoDbFleetStore:
-    """The same memory as the reconciler itself has it."""
-    assert isinstance(memory, DynamoDbFleetStore)
-    return memory
+def writable(store: FleetReader) -> DynamoDbFleetStore:
+    """Narrow a read-only fleet store to the writable type that the reconciler uses."""
+    assert isinstance(store, DynamoDbFleetStore)
+    return store

@@ -1,4 +1,4 @@
-"""What tests of moves ask and do: where an address went, and waiting for a deadline."""
+"""Helpers for tests of address moves."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ASSOCIATE = "AssociateAddress"
 
 
 def changes_of_place(cluster: Cluster, since: float) -> list[tuple[str, str]]:
-    """Where the address went, without calls that left it where it was."""
+    """Return (operation, target instance) for each call that actually moved the address."""
     moves = [m for m in cluster.moves(since) if m.from_interface != m.to_interface]
     return [(m.operation, m.to_instance) for m in moves]
 
@@ -23,19 +23,20 @@ def moved_once_to(cluster: Cluster, node: str, since: float) -> bool:
 
 
 def after_the_deadline(local: Local) -> None:
+    """Advance the clock by the move timeout."""
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
 
 
 class StallsAfterTheGrant:
-    """A store whose caller is held up for some seconds right after a commit."""
+    """A store that delays its caller by some seconds immediately after the first commit."""
 
     def __init__(self, local: Local, seconds: float) -> None:
         self._local, self._seconds = local, seconds
 
-    def write(self, *arguments: Any, **named: Any) -> Any:
-        outcome = self._store.write(*arguments, **named)
+    def write(self, *args: Any, **kwargs: Any) -> Any:
+        outcome = self._store.write(*args, **kwargs)
         assert isinstance(outcome, Committed)
-        # Once: what is written afterwards is not held up.
+        # Only the first write is delayed.
         self._local.wait(self._seconds)
         self._seconds = 0.0
         return outcome

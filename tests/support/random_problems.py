@@ -1,4 +1,4 @@
-"""Random troubles of a fleet, as what its nodes report, and what a pager must get of them."""
+"""Generates random problems in a fleet, and checks the pages that they must cause."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 from eip_contract.report import ReasonCode
 
 Said = Mapping[str, Any] | None
-"""How a node's report differs from a calm one; None for silence."""
+"""How a node's report differs from a healthy report, or None if the node does not report."""
 
 _OFF = {"could_run": False, "next_node": ""}
 _BANNED = {
@@ -25,7 +25,7 @@ _FAILED = {
     "reason_code": ReasonCode.RESOURCE_FAILED,
 }
 KINDS: dict[str, tuple[str, Said, Said]] = {
-    # The end of the key that pages, and what n1 and n2 say.
+    # Each value is the suffix of the alert key ("" for no page), then n1's and n2's reports.
     "standby dead": ("n2/node", {"lost": ("n2",)}, None),
     "standby banned": ("n2/node", {}, _BANNED),
     "standby sick": ("n2/node", {}, {"failing": ("/data is full",)}),
@@ -48,11 +48,12 @@ KINDS: dict[str, tuple[str, Said, Said]] = {
 }
 IN_A_PAUSE = "patched in a pause"
 LATEST_MINUTES = 3
+"""The maximum delay between the start of a problem and its page."""
 
 
 @dataclass(frozen=True)
 class Trouble:
-    """From one minute until before another."""
+    """A problem in one cluster, from minute `begins` up to but excluding minute `ends`."""
 
     cluster: str
     kind: str
@@ -61,10 +62,14 @@ class Trouble:
 
 
 def drawn(clusters: Sequence[str], minutes: int, seed: int, most_gap: int) -> list[Trouble]:
-    """One at a time in each cluster; none repeats a key within the hour, which would be counted."""
-    rng, found = random.Random(seed), []  # noqa: S311 - no secret
+    """Generate random problems, one at a time in each cluster.
+
+    No alert key repeats within an hour, because repetitions count toward flapping. `most_gap` is
+    the maximum number of minutes between two attempts to add a problem.
+    """
+    rng, problems = random.Random(seed), []  # noqa: S311 - not a secret
     for cluster in clusters:
-        at, used = 1, dict[str, int]()
+        at, last_end_by_key = 1, dict[str, int]()
         while True:
             at += rng.randint(2, most_gap)
             kind = rng.choice(list(KINDS))
@@ -72,32 +77,35 @@ def drawn(clusters: Sequence[str], minutes: int, seed: int, most_gap: int) -> li
             key = KINDS[kind][0] or "n2/node"
             if ends > minutes - 2:
                 break
-            if at - used.get(key, -99) > 62:
-                found.append(Trouble(cluster, kind, at, ends))
-                at = used[key] = ends
-    return found
+            if at - last_end_by_key.get(key, -99) > 62:
+                problems.append(Trouble(cluster, kind, at, ends))
+                at = last_end_by_key[key] = ends
+    return problems
 
 
 def wrong(troubles: Sequence[Trouble], paged: Sequence[tuple[int, str, str]]) -> list[str]:
-    """What a pager should have got and did not, and the other way round.
+    """Return a description of each missing page and each unexpected page.
 
     Args:
-        troubles: all of them.
-        paged: the minute, `trigger` or `resolve`, and the key with nodes' names for their ids.
+        troubles: All problems that occurred.
+        paged: For each page, the minute, `trigger` or `resolve`, and the alert key with node names
+            in place of instance IDs.
     """
-    left, found = list(paged), []
-    for trouble in (each for each in troubles if KINDS[each.kind][0]):
-        key = f"{trouble.cluster}/{KINDS[trouble.kind][0]}"
-        for action, first in (("trigger", trouble.begins), ("resolve", trouble.ends)):
+    unmatched, errors = list(paged), []
+    for problem in (each for each in troubles if KINDS[each.kind][0]):
+        key = f"{problem.cluster}/{KINDS[problem.kind][0]}"
+        for action, first in (("trigger", problem.begins), ("resolve", problem.ends)):
             last = first + (LATEST_MINUTES if action == "trigger" else 0)
-            got = [each for each in left if each[1:] == (action, key) and first <= each[0] <= last]
-            if got:
-                left.remove(got[0])
+            matches = [
+                each for each in unmatched if each[1:] == (action, key) and first <= each[0] <= last
+            ]
+            if matches:
+                unmatched.remove(matches[0])
             else:
-                found.append(f"no {action} for {trouble}")
-    return [*found, *(f"needless: {each}" for each in left)]
+                errors.append(f"no {action} for {problem}")
+    return [*errors, *(f"needless: {each}" for each in unmatched)]
 
 
 def by_minute(troubles: Sequence[Trouble]) -> dict[tuple[str, int], Trouble]:
-    """By cluster and minute."""
+    """Index the problems by cluster and minute."""
     return {(t.cluster, minute): t for t in troubles for minute in range(t.begins, t.ends)}

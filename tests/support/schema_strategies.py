@@ -1,8 +1,8 @@
-"""Values that a JSON Schema allows, as far as the schemas in events/ go.
+"""Hypothesis strategies for the subset of JSON Schema that the schemas in events/ use.
 
-The package for this rests on another package's internals and fell behind them; the part of JSON
-Schema that is used here is small. What a strategy cannot see (`if`, `then`, `else`) the validator
-filters.
+The existing package for this purpose depends on another package's internals and has not kept up
+with them, and the subset is small. The validator filters out values that violate the keywords that
+the strategies ignore (`if`, `then` and `else`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 import jsonschema
 from hypothesis import strategies as st
 
-KNOWN = {
+SUPPORTED_KEYWORDS = {
     *("$schema", "title", "description", "examples", "type", "const", "enum", "anyOf", "pattern"),
     *("minimum", "maximum", "items", "minItems", "maxItems", "properties", "required"),
     *("propertyNames", "additionalProperties", "maxProperties", "if", "then", "else"),
@@ -21,21 +21,21 @@ KNOWN = {
 
 
 def allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
-    """Values that the whole schema allows."""
+    """Return a strategy for values that are valid under the whole schema."""
     validator = jsonschema.Draft202012Validator(schema)
     return _allowed_by(schema).filter(validator.is_valid)
 
 
 def _allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
-    if unknown := set(schema) - KNOWN:
-        raise ValueError(f"not read here: {', '.join(sorted(unknown))}")
+    if unknown := set(schema) - SUPPORTED_KEYWORDS:
+        raise ValueError(f"unsupported keywords: {', '.join(sorted(unknown))}")
     if "const" in schema:
         return st.just(schema["const"])
     if "enum" in schema:
         return st.sampled_from(schema["enum"])
     if "anyOf" in schema:
-        return st.one_of([_allowed_by(one) for one in schema["anyOf"]])
-    made: dict[str, Callable[[], st.SearchStrategy[Any]]] = {
+        return st.one_of([_allowed_by(subschema) for subschema in schema["anyOf"]])
+    strategies: dict[str, Callable[[], st.SearchStrategy[Any]]] = {
         "null": st.none,
         "boolean": st.booleans,
         "integer": lambda: st.integers(schema["minimum"], schema["maximum"]),
@@ -47,15 +47,17 @@ def _allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
         ),
         "object": lambda: _object(schema),
     }
-    return made[schema["type"]]()
+    return strategies[schema["type"]]()
 
 
 def _object(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
-    known = {name: _allowed_by(one) for name, one in schema.get("properties", {}).items()}
+    properties = {
+        name: _allowed_by(subschema) for name, subschema in schema.get("properties", {}).items()
+    }
     required = set(schema.get("required", ()))
     named = st.fixed_dictionaries(
-        {name: known[name] for name in known if name in required},
-        optional={name: known[name] for name in known if name not in required},
+        {name: properties[name] for name in properties if name in required},
+        optional={name: properties[name] for name in properties if name not in required},
     )
     if not isinstance(schema.get("additionalProperties"), dict):
         return named
@@ -67,5 +69,5 @@ def _object(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
 
 
 def _matching(pattern: str) -> st.SearchStrategy[str]:
-    # Python's `$` also matches before a newline at the end, JSON Schema's does not.
+    # Python's `$` also matches before a trailing newline, but JSON Schema's does not.
     return st.from_regex(pattern.replace("$", r"\Z"))

@@ -1,6 +1,6 @@
-"""`make screenshots`: the dashboard's pictures for the README and the docs, into `docs/pictures/`.
+"""Writes the dashboard screenshots for the README and the docs to `docs/pictures/`.
 
-The data is always the same. Chromium draws it, with the fonts of the machine.
+Run it with `make screenshots`. The data is fixed, but Chromium uses the local machine's fonts.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from selenium.webdriver import Chrome  # noqa: E402
 from lab.demo_page import Visit, dashboard  # noqa: E402
 from lab.playground import Playground  # noqa: E402
 from lab.widget_page import cleaned  # noqa: E402
-from support.chromium import chromium  # noqa: E402 - the path comes first
+from support.chromium import chromium  # noqa: E402 - needs sys.path
 from support.fake_fleet import ARN, Clusters, board, fleet, ill, moved, well  # noqa: E402
 
 PICTURES = ROOT / "docs" / "pictures"
@@ -29,7 +29,7 @@ WIDTH = 1200
 
 
 class _Nodes:
-    """Two nodes that nobody breaks."""
+    """A stub of two nodes that ignores every action."""
 
     nodes = ("n1", "n2")
 
@@ -47,7 +47,7 @@ def show(
     cluster: str = "",
     playground: Playground | None = None,
 ) -> None:
-    """Has the browser show a page of the dashboard as the local demo does."""
+    """Open a dashboard page in the browser, rendered as in the local demo."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
     widget = cleaned(board(clusters).render(event, f"{ARN}-Dashboard"))
     visit = Visit("a-token", dark=theme == "dark")
@@ -60,7 +60,7 @@ def show(
 
 
 def keep(browser: Chrome, name: str, selector: str, margin: int = 12) -> None:
-    """Keeps what an element shows, with a margin."""
+    """Save a screenshot of one element, with a margin."""
     rect = browser.execute_script(
         "const box = document.querySelector(arguments[0]).getBoundingClientRect();"
         "return [box.x, box.y, box.width, box.height]",
@@ -74,16 +74,16 @@ def keep(browser: Chrome, name: str, selector: str, margin: int = 12) -> None:
         "height": height + 2 * margin,
         "scale": 1,
     }
-    asked = {"format": "png", "captureBeyondViewport": True, "clip": clip}
-    taken = browser.execute_cdp_cmd("Page.captureScreenshot", asked)
+    options = {"format": "png", "captureBeyondViewport": True, "clip": clip}
+    screenshot = browser.execute_cdp_cmd("Page.captureScreenshot", options)
     PICTURES.mkdir(exist_ok=True)
-    (PICTURES / f"{name}.png").write_bytes(base64.b64decode(taken["data"]))
+    (PICTURES / f"{name}.png").write_bytes(base64.b64decode(screenshot["data"]))
 
 
 def main() -> None:
-    """Takes them all."""
-    with tempfile.TemporaryDirectory(prefix="eip-arbiter-pictures-") as made:
-        folder, size = Path(made), (WIDTH, 800)
+    """Take all screenshots."""
+    with tempfile.TemporaryDirectory(prefix="eip-arbiter-pictures-") as directory:
+        folder, size = Path(directory), (WIDTH, 800)
         browser = chromium(folder / "profile")
         try:
             show(browser, fleet(*ill(), *well(295)), folder, size=size)
@@ -92,8 +92,8 @@ def main() -> None:
             keep(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
             broken = Playground(nodes, broken={"ring"})
-            apart = fleet(*ill()[:1])
-            show(browser, apart, folder, size=size, theme="dark", playground=broken)
+            partitioned = fleet(*ill()[:1])
+            show(browser, partitioned, folder, size=size, theme="dark", playground=broken)
             keep(browser, "demo", "body", margin=0)
         finally:
             browser.quit()

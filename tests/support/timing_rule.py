@@ -1,4 +1,4 @@
-"""How the times must fit together, as docs/timing.md says. No parameter changes any of them."""
+"""The constraints from docs/timing.md between the timeouts, none of which is configurable."""
 
 from __future__ import annotations
 
@@ -6,17 +6,21 @@ from eip_agent.doctor.resources import LEAST_START_TIMEOUT_SECONDS
 from eip_arbiter.decision.models import Policy
 
 START_RESERVE_MS = 2_000
-"""What a refused start leaves of its timeout: the resource agent's `START_RESERVE_SECONDS`."""
+"""The time left when a refused start gives up (the resource agent's `START_RESERVE_SECONDS`)."""
 
 
 def start_needs_ms(policy: Policy) -> int:
-    """How much of its timeout a start may need until its grant settles."""
-    answer_is_lost = policy.challenge_timeout_ms + policy.move_timeout_ms
+    """Return how much of its timeout a start may need until its grant is confirmed."""
+    with_lost_response = policy.challenge_timeout_ms + policy.move_timeout_ms
     without_quorum = 2 * policy.challenge_timeout_ms + policy.retry_delay_ms
-    return max(answer_is_lost, without_quorum) + 2 * policy.fast_report_ms + START_RESERVE_MS
+    return max(with_lost_response, without_quorum) + 2 * policy.fast_report_ms + START_RESERVE_MS
 
 
 def holds(policy: Policy, start_seconds: float = LEAST_START_TIMEOUT_SECONDS) -> bool:
-    """A call ends before its function, that before its move's deadline, and a start waits."""
+    """Return True if the timeouts are consistent.
+
+    An EC2 call must end before its function times out, and the function must end before the move's
+    deadline. A start must wait long enough for its grant.
+    """
     in_order = policy.ec2_call_ms < policy.function_timeout_ms < policy.move_timeout_ms
     return in_order and start_needs_ms(policy) < 1000 * start_seconds

@@ -1,4 +1,4 @@
-"""Hostile events: made from the schema, or broken at any place."""
+"""Fuzz tests of the arbitration handler, with schema-generated and corrupted events."""
 
 from __future__ import annotations
 
@@ -25,57 +25,57 @@ from support.fake_region import (
 from support.schema_strategies import allowed_by
 
 
-def places(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
-    """Every place in a document."""
-    found = [path]
+def list_paths(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
+    """Return the path of every value in a document."""
+    paths = [path]
     if isinstance(value, (dict, list)):
         for key, entry in value.items() if isinstance(value, dict) else enumerate(value):
-            found += places(entry, (*path, key))
-    return found
+            paths += list_paths(entry, (*path, key))
+    return paths
 
 
 @st.composite
-def broken(draw: st.DrawFn, document: Any) -> Any:
-    """A document with up to three places replaced, dropped or grown."""
-    made = copy.deepcopy(document)
+def corrupted(draw: st.DrawFn, document: Any) -> Any:
+    """Generate a copy of a document with up to three values replaced, removed or added."""
+    mutated = copy.deepcopy(document)
     for _ in range(draw(st.integers(1, 3))):
-        path = draw(st.sampled_from(places(made)))
+        path = draw(st.sampled_from(list_paths(mutated)))
         if not path:
             if draw(st.integers(0, 9)) == 0:
                 return draw(JSON)
             continue
-        inside = made
+        parent = mutated
         for key in path[:-1]:
-            inside = inside[key]
-        how = draw(st.sampled_from(["replace", "replace", "drop", "grow"]))
-        if how == "replace":
-            inside[path[-1]] = draw(JSON)
-        elif how == "drop":
-            del inside[path[-1]]
-        elif isinstance(inside, dict):
-            inside[draw(st.text(max_size=8))] = draw(JSON)
+            parent = parent[key]
+        mutation = draw(st.sampled_from(["replace", "replace", "drop", "grow"]))
+        if mutation == "replace":
+            parent[path[-1]] = draw(JSON)
+        elif mutation == "drop":
+            del parent[path[-1]]
+        elif isinstance(parent, dict):
+            parent[draw(st.text(max_size=8))] = draw(JSON)
         else:
-            inside.append(draw(JSON))
-    return made
+            parent.append(draw(JSON))
+    return mutated
 
 
-WAY = st.sampled_from([envelope, request])
-EVERYBODY = st.sampled_from([*OF_CLUSTER["web"], *OF_CLUSTER["other"], STRANGER])
+TRANSPORTS = st.sampled_from([envelope, request])
+INSTANCE_IDS = st.sampled_from([*OF_CLUSTER["web"], *OF_CLUSTER["other"], STRANGER])
 
 
 @st.composite
-def made_from_the_schema(draw: st.DrawFn) -> Any:
-    """A report that the schema allows, by whoever may put events on the bus, about whomever."""
-    detail, instance = draw(allowed_by(SCHEMA)), draw(EVERYBODY)
-    # Most get past the first doors: who lies about everything is stopped by the first one.
+def schema_valid_reports(draw: st.DrawFn) -> Any:
+    """Generate a schema-valid report from any sender about any instance."""
+    detail, instance = draw(allowed_by(SCHEMA)), draw(INSTANCE_IDS)
+    # Use plausible IDs, because the first check would reject a report that is entirely random.
     detail["cluster_id"] = draw(st.sampled_from(["web", "other", "nobodys"]))
-    detail["instance_id"] = instance if draw(st.integers(0, 3)) else draw(EVERYBODY)
-    return draw(WAY)(instance, detail)
+    detail["instance_id"] = instance if draw(st.integers(0, 3)) else draw(INSTANCE_IDS)
+    return draw(TRANSPORTS)(instance, detail)
 
 
 @st.composite
-def good_but_broken(draw: st.DrawFn) -> Any:
-    """A node's usual report, damaged, envelope and all."""
+def corrupted_reports(draw: st.DrawFn) -> Any:
+    """Generate a typical report, usually with corruption anywhere in the event."""
     cluster_id = draw(st.sampled_from(sorted(OF_CLUSTER)))
     number = draw(st.integers(1, 2))
     report = builders.node_report(
@@ -87,30 +87,33 @@ def good_but_broken(draw: st.DrawFn) -> Any:
     )
     instance = OF_CLUSTER[cluster_id][number - 1]
     detail = {**report.to_detail(), "cluster_id": cluster_id, "instance_id": instance}
-    event = draw(WAY)(instance, detail)
-    return draw(broken(event)) if draw(st.integers(0, 4)) else event
+    event = draw(TRANSPORTS)(instance, detail)
+    return draw(corrupted(event)) if draw(st.integers(0, 4)) else event
 
 
 @st.composite
-def words_of_ec2(draw: st.DrawFn) -> Any:
-    """EC2's own event, whole or damaged."""
+def ec2_events(draw: st.DrawFn) -> Any:
+    """Generate an EC2 state-change event, either intact or corrupted."""
     state = draw(st.sampled_from(["stopping", "stopped", "shutting-down", "terminated", "running"]))
     event = {
         "source": "aws.ec2",
         "detail-type": "EC2 Instance State-change Notification",
         "time": draw(st.sampled_from(["2026-11-22T13:00:00Z", "1999-01-01T00:00:00Z", "now"])),
-        "detail": {"instance-id": draw(EVERYBODY), "state": state},
+        "detail": {"instance-id": draw(INSTANCE_IDS), "state": state},
     }
-    return draw(broken(event)) if draw(st.booleans()) else event
+    return draw(corrupted(event)) if draw(st.booleans()) else event
 
 
 EVENTS = st.one_of(
-    made_from_the_schema(), made_from_the_schema(), good_but_broken(), words_of_ec2(), JSON
+    schema_valid_reports(), schema_valid_reports(), corrupted_reports(), ec2_events(), JSON
 )
 
 
-def speaker(event: Any) -> str | None:
-    """The instance that an event can be of: IAM vouches for its source, EC2 for its own events."""
+def get_sender(event: Any) -> str | None:
+    """Return the ID of the instance that an event is authenticated for, if any.
+
+    IAM vouches for the sender of a report, and EC2 vouches for its own events.
+    """
     if not isinstance(event, dict):
         return None
     if isinstance(event.get("requestContext"), dict):
@@ -126,59 +129,59 @@ def speaker(event: Any) -> str | None:
 
 @THOROUGH
 @given(events=st.lists(st.tuples(EVENTS, st.integers(0, 5_000)), min_size=1, max_size=8))
-def test_no_event_raises_touches_another_cluster_or_changes_state_when_it_is_rejected(
+def test_event_never_raises_affects_another_cluster_or_changes_state_when_rejected(
     events: list[tuple[Any, int]],
 ) -> None:
     region = Region()
     for event, wait_ms in events:
         region.now_ms += wait_ms
         region.told.said.clear()
-        before, asked = region.state(), len(region.ec2.asked)
+        before, call_count = region.state(), len(region.ec2.asked)
         region.handle(event)
         after = region.state()
         rejected = region.told.of("rejected")
         if rejected:
             assert after == before, event
-            assert len(region.ec2.asked) == asked
-            assert all(sentence.isprintable() for _, _, sentence in region.told.said)
+            assert len(region.ec2.asked) == call_count
+            assert all(text.isprintable() for _, _, text in region.told.said)
         for cluster_id, instances in OF_CLUSTER.items():
-            if speaker(event) not in instances:
+            if get_sender(event) not in instances:
                 assert after[cluster_id] == before[cluster_id], event
-        for allocation_id, interface_id in region.ec2.asked[asked:]:
+        for allocation_id, interface_id in region.ec2.asked[call_count:]:
             cluster_id = allocation_id.removeprefix("eipalloc-")
             assert interface_id.removeprefix("eni-") in OF_CLUSTER[cluster_id]
-            assert speaker(event) in OF_CLUSTER[cluster_id]
-    assert set(region.state()) == set(OF_CLUSTER), "no cluster was made up"
+            assert get_sender(event) in OF_CLUSTER[cluster_id]
+    assert set(region.state()) == set(OF_CLUSTER), "an event created a cluster"
 
 
 @THOROUGH
 @given(detail=allowed_by(SCHEMA))
-def test_what_the_schema_allows_of_a_tagged_node_is_taken_in(detail: dict[str, Any]) -> None:
+def test_schema_valid_report_from_tagged_node_is_accepted(detail: dict[str, Any]) -> None:
     region = Region()
     instance = OF_CLUSTER["web"][1]
     detail |= {"cluster_id": "web", "instance_id": instance, "incarnation": 7}
     region.told.said.clear()
     region.handle(envelope(instance, detail))
     if region.told.of("rejected"):
-        # Stricter than the schema in one point: nothing is awaited that is not among the resources.
+        # The parser adds one rule to the schema: `awaiting` may name only reported resources.
         assert set(detail["awaiting"]) - set(detail["resources"]), region.told
         return
-    snapshot = region.store.read("web")
-    assert snapshot is not None
-    report = snapshot.nodes[instance].report
+    cluster_state = region.store.read("web")
+    assert cluster_state is not None
+    report = cluster_state.nodes[instance].report
     assert report is not None
     assert (report.incarnation, report.seq) == (7, detail["seq"])
 
 
-def test_a_flood_is_dropped_before_it_reaches_the_table() -> None:
+def test_report_flood_is_rate_limited_before_it_reaches_the_table() -> None:
     region, (_, flooder, *_) = Region(), OF_CLUSTER["web"]
     handler = ArbitrationHandler(region.arbiter, encode_state_response)
     events = [region.event("web", flooder, 2) for _ in range(500)]
     for event in events:
         handler(event, CONTEXT)
-    snapshot = region.store.read("web")
-    assert snapshot is not None
-    report = snapshot.nodes[flooder].report
+    cluster_state = region.store.read("web")
+    assert cluster_state is not None
+    report = cluster_state.nodes[flooder].report
     assert report is not None
     assert report.seq == events[int(BUCKET_CAPACITY) - 1]["detail"]["seq"]
     assert region.told.of("rejected") == ["rate_limited"]

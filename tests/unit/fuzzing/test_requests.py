@@ -1,4 +1,4 @@
-"""Hostile requests of operators: whole but for one field, of any fields, or anything in JSON."""
+"""Fuzz tests of the API handler, with nearly valid requests, random fields and arbitrary JSON."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.fake_region import JSON, OF_CLUSTER, STRANGER, THOROUGH, Region
 
-VERBS = st.sampled_from(
+ACTIONS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume"),
         *("move-ip", "history", "plan", "doctor", "silence", "reboot", "", None, 7),
@@ -17,7 +17,7 @@ VERBS = st.sampled_from(
 )
 
 REQUESTS = st.fixed_dictionaries(
-    {"action": VERBS},
+    {"action": ACTIONS},
     optional={
         "cluster": st.sampled_from(["web", "other", "nobodys", "A" * 2000, "../web", 7]),
         "resource": st.sampled_from(["eip", "vip", "", None]),
@@ -41,11 +41,11 @@ REQUESTS = st.fixed_dictionaries(
 
 
 @st.composite
-def order_with_one_fault(draw: st.DrawFn) -> Any:
-    """An order that would be carried out but for one field: the doors behind the first are met."""
-    verb = draw(st.sampled_from(["failover", "switchover"]))
-    order: dict[str, Any] = {
-        "action": verb,
+def nearly_valid_requests(draw: st.DrawFn) -> Any:
+    """Generate a failover request with at most one invalid field, to reach the later checks."""
+    action = draw(st.sampled_from(["failover", "switchover"]))
+    request: dict[str, Any] = {
+        "action": action,
         "cluster": draw(st.sampled_from(sorted(OF_CLUSTER))),
         "resource": "eip",
         "target": "n2",
@@ -57,13 +57,13 @@ def order_with_one_fault(draw: st.DrawFn) -> Any:
         "by": "alice",
         "reason": "a drill",
     }
-    name = draw(st.sampled_from([None, *sorted(order)]))
+    name = draw(st.sampled_from([None, *sorted(request)]))
     if name is not None:
-        order[name] = draw(JSON)
-    return order
+        request[name] = draw(JSON)
+    return request
 
 
-ORDER_FIELDS = {
+REQUEST_FIELD_TYPES = {
     **dict.fromkeys(
         ("action", "cluster", "resource", "target", "active_node", "request_id", "by", "reason"),
         str,
@@ -71,32 +71,34 @@ ORDER_FIELDS = {
     **dict.fromkeys(("force", "dry_run"), bool),
     "wait_seconds": int,
 }
-LONGEST_REASON = 1_200
-"""A person reads it in a terminal; what was sent is not read back at length."""
+MAX_MESSAGE_LENGTH = 1_200
+"""An operator reads the message in a terminal, so it must not echo long input."""
 
 
 @THOROUGH
-@given(payloads=st.lists(st.one_of(order_with_one_fault(), REQUESTS, JSON), min_size=1, max_size=6))
-def test_no_request_raises_or_changes_more_than_its_own_cluster(payloads: list[Any]) -> None:
+@given(
+    payloads=st.lists(st.one_of(nearly_valid_requests(), REQUESTS, JSON), min_size=1, max_size=6)
+)
+def test_request_never_raises_or_changes_another_cluster(payloads: list[Any]) -> None:
     region = Region()
     for payload in payloads:
         region.now_ms += 1_000
-        before, asked = region.state(), len(region.ec2.asked)
-        answer = region.operate(payload)
+        before, call_count = region.state(), len(region.ec2.asked)
+        response = region.operate(payload)
         after = region.state()
-        json.dumps(answer)
-        assert answer["outcome"], payload
-        assert answer["message"], payload
-        if answer["outcome"] == "refused":
-            assert answer["message"].isprintable(), payload
-            assert len(answer["message"]) <= LONGEST_REASON, payload
+        json.dumps(response)
+        assert response["outcome"], payload
+        assert response["message"], payload
+        if response["outcome"] == "refused":
+            assert response["message"].isprintable(), payload
+            assert len(response["message"]) <= MAX_MESSAGE_LENGTH, payload
             assert after == before, payload
-            assert len(region.ec2.asked) == asked
+            assert len(region.ec2.asked) == call_count
         elif payload["action"] in ("failover", "switchover", "move-ip"):
-            # What was not understood was not carried out.
-            assert all(type(value) is ORDER_FIELDS.get(name) for name, value in payload.items()), (
-                payload
-            )
+            # An accepted request has only known fields of the expected types.
+            assert all(
+                type(value) is REQUEST_FIELD_TYPES.get(name) for name, value in payload.items()
+            ), payload
         for cluster_id in OF_CLUSTER:
             if not isinstance(payload, dict) or payload.get("cluster") != cluster_id:
                 assert after[cluster_id] == before[cluster_id], payload

@@ -1,4 +1,5 @@
-"""The scenario corpus: what the arbiter decides in situations that people have a name for.
+"""The scenario corpus, which specifies what the arbiter decides in well-known situations.
 
-`corpus/` holds them as data, `reading` makes snapshots of them, `page` writes `docs/rules.md`.
+`corpus/` holds the scenarios as data, `reading` builds cluster states from them, and `page` writes
+`docs/rules.md`.
 """

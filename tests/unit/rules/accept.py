@@ -1,7 +1,7 @@
-"""`python -m unit.rules.accept`: writes today's sentences into the corpus, to be read in the diff.
+"""Writes the rules' current messages into the corpus, so that they can be reviewed in the diff.
 
-Only where rule, kind and receiver are still as expected: a sentence may be worded anew, a decision
-may not. Run from `tests/`.
+A scenario is updated only if its rule, kind and target are still as expected: a message may be
+reworded, but a decision must not change. Run `python -m unit.rules.accept` from `tests/`.
 """
 
 from __future__ import annotations
@@ -14,37 +14,38 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "layers/core/src")]
 
-from unit.rules.reading import CORPUS, Scenario, corpus, found  # noqa: E402 - the path comes first
+from unit.rules.reading import CORPUS, Scenario, corpus, found  # noqa: E402 - needs sys.path
 
-_SENTENCE = "\n    sentence: "
+_MESSAGE_KEY = "\n    sentence: "
 
 
 def main() -> int:
-    """Rewrites the files; exits with 1 where a decision itself is another one."""
-    others = 0
+    """Rewrite the corpus files. Return 1 if any decision has changed."""
+    changed_decisions = 0
     for path in sorted(CORPUS.glob("*.yaml")):
         head, *entries = path.read_text(encoding="utf-8").split("- name: ")
         written = [head]
         for entry in entries:
             scenario = corpus()[entry.splitlines()[0]]
-            sentence = _accepted(scenario)
-            others += sentence is None
-            before, _, rest = entry.partition(_SENTENCE)
+            message = _get_accepted_message(scenario)
+            changed_decisions += message is None
+            before, _, rest = entry.partition(_MESSAGE_KEY)
             after = rest[rest.index("\n") :]
             line = (
-                entry if sentence is None else f"{before}{_SENTENCE}{json.dumps(sentence)}{after}"
+                entry if message is None else f"{before}{_MESSAGE_KEY}{json.dumps(message)}{after}"
             )
             written.append(f"- name: {line}")
         path.write_text("".join(written), encoding="utf-8")
-    return min(others, 1)
+    return min(changed_decisions, 1)
 
 
-def _accepted(scenario: Scenario) -> str | None:
-    now, expected = found(scenario), scenario.expected
-    if replace(now, sentence=expected.sentence) != expected:
-        sys.stderr.write(f"{scenario.name}: {expected} is now {now}\n")
+def _get_accepted_message(scenario: Scenario) -> str | None:
+    """Return the scenario's current message, or None if more than the message has changed."""
+    actual, expected = found(scenario), scenario.expected
+    if replace(actual, sentence=expected.sentence) != expected:
+        sys.stderr.write(f"{scenario.name}: {expected} is now {actual}\n")
         return None
-    return now.sentence
+    return actual.sentence
 
 
 if __name__ == "__main__":

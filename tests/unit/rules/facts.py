@@ -1,6 +1,6 @@
-"""The facts of a scenario: sections of its document to values of a snapshot.
+"""Converts the sections of a scenario into the parts of a cluster state.
 
-What a section leaves out is a calm node's, or a settled address's.
+Omitted values default to those of a healthy node or a settled address.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down",
 
 
 def node_from(section: Section, number: int, name: str, names: tuple[str, ...]) -> Node:
-    """A node; `names` are those of all nodes, which see each other unless it says otherwise."""
+    """Build a node. `names` lists all nodes, which can reach each other by default."""
     instance = instance_id(section.whole("instance", number))
-    made = Node(
+    node = Node(
         instance_id=instance,
         interface_id=instance.replace("i-", "eni-"),
         private_ips=(f"10.0.{number - 1}.10", f"10.0.{number - 1}.11"),
@@ -36,18 +36,19 @@ def node_from(section: Section, number: int, name: str, names: tuple[str, ...]) 
     )
     if not section.flag("reported", default=True):
         section.end()
-        return made
-    alarm = section.take("in_alarm_for")
+        return node
+    challenge_duration = section.take("in_alarm_for")
     incarnation = section.whole("incarnation", 1)
-    evidence = _evidence(section, incarnation)
-    made = replace(
-        made,
+    ec2_event = _ec2_event(section, incarnation)
+    node = replace(
+        node,
         report=_report(section, number, name, names, incarnation),
-        challenge_since_ms=alarm and NOW - duration_ms(f"{section.where}.in_alarm_for", alarm),
-        ec2_event=evidence,
+        challenge_since_ms=challenge_duration
+        and NOW - duration_ms(f"{section.where}.in_alarm_for", challenge_duration),
+        ec2_event=ec2_event,
     )
     section.end()
-    return made
+    return node
 
 
 def _report(
@@ -90,36 +91,36 @@ def _state(where: str, text: str) -> ResourceState:
 
 
 def choice(section: Section, key: str, default: str, allowed: tuple[str, ...]) -> str:
-    """One of the values that are allowed."""
+    """Take a string that must be one of `allowed`."""
     value = section.text(key, default)
     if value not in allowed:
         raise CorpusError(f"{section.where}.{key}: {value!r} is none of {', '.join(allowed)}")
     return value
 
 
-def _evidence(section: Section, incarnation: int) -> InstanceStateEvent | None:
+def _ec2_event(section: Section, incarnation: int) -> InstanceStateEvent | None:
     if not section.has("ec2"):
         return None
-    of = section.section("ec2")
-    evidence = InstanceStateEvent(
-        state=choice(of, "state", "", INSTANCE_STATES),
-        at_ms=NOW - of.ago_ms("heard", "50 ms ago"),
-        incarnation=of.whole("incarnation", incarnation),
+    ec2_section = section.section("ec2")
+    event = InstanceStateEvent(
+        state=choice(ec2_section, "state", "", INSTANCE_STATES),
+        at_ms=NOW - ec2_section.ago_ms("heard", "50 ms ago"),
+        incarnation=ec2_section.whole("incarnation", incarnation),
     )
-    of.end()
-    return evidence
+    ec2_section.end()
+    return event
 
 
 def address_from(
     section: Section, resource: str, number: int, instances: dict[str, str]
 ) -> Address:
-    """An address, the cluster's `number`th; `instances` are those of the scenario's nodes."""
+    """Build the cluster's `number`th address. `instances` maps node keys to instance IDs."""
     holder = section.text("holder")
-    order = section.section("order") if section.has("order") else None
+    request = section.section("order") if section.has("order") else None
     refusal = section.section("refused") if section.has("refused") else None
     instance = None if holder == "nobody" else instances.get(holder, holder)
     found_on = instances.get(section.text("found_on", holder), instance)
-    made = Address(
+    address = Address(
         resource=resource,
         allocation_id=f"eipalloc-{number:017x}",
         ip=f"203.0.113.{9 + number}",
@@ -132,16 +133,16 @@ def address_from(
         deadline_ms=NOW - section.ago_ms("deadline", "50 s ago"),
         changed_at_ms=NOW - section.ago_ms("granted", "60 s ago"),
         rule="R050",
-        request=_order(order, instances) if order else None,
+        request=_failover_request(request, instances) if request else None,
         replies=_refusal(refusal, instances) if refusal else {},
     )
-    for part in (section, order, refusal):
+    for part in (section, request, refusal):
         if part:
             part.end()
-    return made
+    return address
 
 
-def _order(section: Section, instances: dict[str, str]) -> FailoverRequest:
+def _failover_request(section: Section, instances: dict[str, str]) -> FailoverRequest:
     target = section.text("target")
     return FailoverRequest(
         id=section.text("id", "ops-1"),
@@ -157,7 +158,7 @@ def _refusal(section: Section, instances: dict[str, str]) -> dict[str, Reply]:
 
 
 def policy_from(section: Section) -> Policy:
-    """The tests' policy with what the scenario says of it."""
+    """Return the default test policy with the scenario's overrides."""
     known = {field.name: field for field in fields(Policy)}
     changes = section.rest()
     unknown = set(changes) - set(known)

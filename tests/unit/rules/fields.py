@@ -1,7 +1,6 @@
-"""Strict reading of YAML: an unknown key, a missing one or a wrong type is an error with its place.
+"""A strict YAML reader that reports unknown keys, missing keys and wrong types with their path.
 
-Durations are written as people write them (`3 s`, `500 ms`, `10 min`), with `ago` or `in` where a
-point in time is meant.
+Durations have a unit (`3 s`, `500 ms`, `10 min`). A point in time is a duration with `ago` or `in`.
 """
 
 from __future__ import annotations
@@ -16,11 +15,11 @@ _DURATION = re.compile(r"(\d+(?:\.\d+)?) (ms|s|min|h)")
 
 
 class CorpusError(ValueError):
-    """A scenario that does not say what it means; the message says where."""
+    """A scenario is invalid. The message gives the location of the error."""
 
 
 class Section:
-    """One mapping of a document; what is not taken out of it is unknown."""
+    """One mapping in a document. Reading a key removes it, and any leftover key is an error."""
 
     def __init__(self, where: str, value: Any) -> None:
         if not isinstance(value, dict):
@@ -29,38 +28,38 @@ class Section:
         self._left: dict[str, Any] = dict(value)
 
     def has(self, key: str) -> bool:
-        """Whether the key is there and not taken yet."""
+        """Return True if the key is present and has not been taken yet."""
         return key in self._left
 
     def take(self, key: str, default: Any = None) -> Any:
-        """A value as it stands."""
+        """Take a value without checking its type."""
         return self._left.pop(key, default)
 
     def text(self, key: str, default: str | None = None) -> str:
-        """A string; without a default it must be there."""
+        """Take a string, which is required unless there is a default."""
         return self._typed(key, str, default)
 
     def whole(self, key: str, default: int | None = None) -> int:
-        """A whole number."""
+        """Take an integer."""
         return self._typed(key, int, default)
 
     def flag(self, key: str, default: bool | None = None) -> bool:
-        """A truth value."""
+        """Take a boolean."""
         return self._typed(key, bool, default)
 
     def texts(self, key: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
-        """A list of strings."""
+        """Take a list of strings."""
         value = self.take(key, list(default))
         if not isinstance(value, list) or not all(isinstance(entry, str) for entry in value):
             raise CorpusError(f"{self.where}.{key}: a list of strings is wanted, not {value!r}")
         return tuple(value)
 
     def duration_ms(self, key: str, default: str | None = None) -> int:
-        """A duration in milliseconds."""
+        """Take a duration, and return it in milliseconds."""
         return duration_ms(f"{self.where}.{key}", self.text(key, default))
 
     def ago_ms(self, key: str, default: str | None = None) -> int:
-        """How long ago something was; negative for `in 3 s`."""
+        """Take a point in time, and return its age. The age is negative for `in 3 s`."""
         where, text = f"{self.where}.{key}", self.text(key, default)
         if text.endswith(" ago"):
             return duration_ms(where, text.removesuffix(" ago"))
@@ -69,43 +68,45 @@ class Section:
         raise CorpusError(f"{where}: {text!r} is neither `... ago` nor `in ...`")
 
     def sections(self, key: str) -> dict[str, Section]:
-        """A mapping of mappings."""
+        """Take a mapping of mappings."""
         entries = Section(f"{self.where}.{key}", self.take(key, {})).rest()
         return {name: Section(f"{self.where}.{key}.{name}", entries[name]) for name in entries}
 
     def section(self, key: str) -> Section:
-        """A mapping in this one, empty where it is missing."""
+        """Take a nested mapping, which is empty if the key is missing."""
         return Section(f"{self.where}.{key}", self.take(key, {}))
 
     def rest(self) -> Mapping[str, Any]:
-        """All that is left, which is thereby taken."""
+        """Take all remaining entries."""
         rest, self._left = self._left, {}
         return rest
 
     def end(self) -> None:
-        """Nothing may be left.
+        """Check that every key has been taken.
 
         Raises:
-            CorpusError: with the unknown keys.
+            CorpusError: Unknown keys remain.
         """
         if self._left:
             raise CorpusError(f"{self.where}: unknown: {', '.join(sorted(map(str, self._left)))}")
 
-    def _typed(self, key: str, wanted: type[T], default: T | None) -> T:
+    def _typed(self, key: str, expected_type: type[T], default: T | None) -> T:
         value = self.take(key, default)
-        # A truth value is no number here, although Python says so.
-        if not isinstance(value, wanted) or type(value) is not wanted:
-            raise CorpusError(f"{self.where}.{key}: {wanted.__name__} is wanted, not {value!r}")
+        # Compare the exact type, because `bool` is a subclass of `int`.
+        if not isinstance(value, expected_type) or type(value) is not expected_type:
+            raise CorpusError(
+                f"{self.where}.{key}: {expected_type.__name__} is wanted, not {value!r}"
+            )
         return value
 
 
 def duration_ms(where: str, text: str) -> int:
-    """`3 s` as 3000.
+    """Convert a duration such as `3 s` to milliseconds.
 
     Raises:
-        CorpusError: where it is not written like that.
+        CorpusError: The text is not a valid duration.
     """
-    found = _DURATION.fullmatch(text)
-    if not found:
+    match = _DURATION.fullmatch(text)
+    if not match:
         raise CorpusError(f"{where}: {text!r} is no duration such as `3 s` or `500 ms`")
-    return round(float(found[1]) * UNITS_MS[found[2]])
+    return round(float(match[1]) * UNITS_MS[match[2]])

@@ -1,6 +1,6 @@
-"""`python -m unit.rules.page`: writes `docs/rules.md` from the rule table and the corpus.
+"""Generates `docs/rules.md` from the rule table and the corpus.
 
-Run from `tests/`. A test says when the page is out of date.
+Run `python -m unit.rules.page` from `tests/`. A test fails if the page is out of date.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "layers/core/src")]
 
-from eip_arbiter.decision.rules import RULES  # noqa: E402 - the path comes first
+from eip_arbiter.decision.rules import RULES  # noqa: E402 - needs sys.path
 from unit.rules.reading import Scenario, corpus  # noqa: E402
 
 PAGE = ROOT / "docs" / "rules.md"
@@ -28,48 +28,48 @@ not mention is healthy, and every node has just reported.
 
 
 def main() -> None:
-    """Writes the page."""
+    """Write the page."""
     PAGE.write_text(page(), encoding="utf-8")
 
 
 def page() -> str:
-    """The whole page."""
+    """Return the page as Markdown."""
     lines = [HEAD]
     for rule in RULES:
-        lines.extend(_rule(rule_id(rule.__name__), (rule.__doc__ or "").partition("\n")[0]))
+        lines.extend(_format_rule(rule_id(rule.__name__), (rule.__doc__ or "").partition("\n")[0]))
     return "\n".join(lines)
 
 
 def rule_id(function_name: str) -> str:
-    """`r070_silent` is `R070`."""
+    """Return the rule ID for a function name, for example `R070` for `r070_silent`."""
     return function_name.partition("_")[0].upper()
 
 
-def _rule(rule: str, summary: str) -> Iterator[str]:
-    all_of_them = corpus().values()
-    firing = [scenario for scenario in all_of_them if scenario.expected.rule == rule]
-    near = [scenario for scenario in all_of_them if scenario.narrowly_not == rule]
+def _format_rule(rule: str, summary: str) -> Iterator[str]:
+    scenarios = corpus().values()
+    firing = [scenario for scenario in scenarios if scenario.expected.rule == rule]
+    near_misses = [scenario for scenario in scenarios if scenario.narrowly_not == rule]
     kinds = sorted({scenario.expected.kind for scenario in firing})
     yield f"## {rule}\n\n{summary}  \nDecision: {' or '.join(kinds)}.\n"
-    yield from map(_fires, firing)
+    yield from map(_format_match, firing)
     yield "\nAlmost, but not this rule:\n"
-    yield from map(_narrowly_not, near)
+    yield from map(_format_near_miss, near_misses)
     yield ""
 
 
-def _fires(scenario: Scenario) -> str:
-    return f"- **{scenario.name}**: {scenario.says}  \n  {_quoted(scenario)}"
+def _format_match(scenario: Scenario) -> str:
+    return f"- **{scenario.name}**: {scenario.says}  \n  {_format_message(scenario)}"
 
 
-def _narrowly_not(scenario: Scenario) -> str:
+def _format_near_miss(scenario: Scenario) -> str:
     fact = scenario.but[0]
     return (
         f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: {scenario.says}  \n"
-        f"  {scenario.expected.rule}: {_quoted(scenario)}"
+        f"  {scenario.expected.rule}: {_format_message(scenario)}"
     )
 
 
-def _quoted(scenario: Scenario) -> str:
+def _format_message(scenario: Scenario) -> str:
     return f"*{scenario.expected.sentence}*"
 
 

@@ -1,7 +1,7 @@
-"""Constant patterns: a holder that repeats one report for ever, beside a claimant that claims.
+"""Constant report patterns, in which a holder and a claimant each repeat one report forever.
 
-Every combination of what the two can say is played through the shipped arbiter, on a memory store.
-Nothing is lost, late or out of order here: what goes wrong in such a world is a hole in the rules.
+Every combination of the two reports is run through the production arbiter on an in-memory store. No
+report is lost, delayed or reordered, so any failure shows a gap in the rules.
 """
 
 from __future__ import annotations
@@ -20,16 +20,19 @@ from support.fake_notifier import Silent
 
 BEGIN_MS = 1_795_352_400_000
 START_WAIT_MS = 18_000
-"""How long a start waits for its grant: the time-out of 20 s less the resource agent's reserve."""
-PLAYED_MS = 21_000
+"""How long a start waits for its grant: the 20 s timeout minus the resource agent's reserve."""
+RUN_DURATION_MS = 21_000
 CLAIM_MS, LATE_MS = 1_000, 7
-"""A node that waits claims four times a second; once is enough here, and four times as fast."""
+"""A real node claims four times per second. Once is enough here, and runs four times as fast."""
 IDS = {"n1": "i-00000001", "n2": "i-00000002"}
 
 
 @dataclass(frozen=True)
-class Said:
-    """What a node repeats. `within_ms` is its cadence; `state` is `missing` where it says none."""
+class Pattern:
+    """The report that a node repeats.
+
+    `within_ms` is the report interval. `state` is `missing` if the report omits the resource.
+    """
 
     state: str
     pacemaker: str = "online"
@@ -42,13 +45,13 @@ class Said:
 
     @property
     def claims(self) -> bool:
-        """Whether this is a claim, as docs/design.md defines it."""
+        """Whether this report is a claim, as docs/design.md defines it."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
         return self.state in ("started", "starting") and running and not self.failing
 
 
-def holders() -> Iterator[Said | None]:
-    """All that a holder can repeat; None for one that is dead."""
+def holders() -> Iterator[Pattern | None]:
+    """Yield every report that a holder can repeat, and None for a dead holder."""
     yield None
     for parts in product(
         ("started", "starting", "stopped", "failed", "unknown", "missing"),
@@ -60,11 +63,11 @@ def holders() -> Iterator[Said | None]:
         ((), ("n2",)),
         (1_000, 10_000),
     ):
-        yield Said(*parts)
+        yield Pattern(*parts)
 
 
-def claimants() -> Iterator[Said]:
-    """All that a healthy claimant can repeat."""
+def claimants() -> Iterator[Pattern]:
+    """Yield every report that a healthy claimant can repeat."""
     for state, quorate, mode, members, suspects in product(
         ("started", "starting"),
         (True, False),
@@ -72,23 +75,23 @@ def claimants() -> Iterator[Said]:
         (("n1", "n2"), ("n2",)),
         ((), ("n1",)),
     ):
-        yield Said(state, "online", (), quorate, mode, members, suspects)
+        yield Pattern(state, "online", (), quorate, mode, members, suspects)
 
 
-def pairs() -> Iterator[tuple[Said | None, Said]]:
-    """All combinations of the two that one cluster can have: its quorum mode is one."""
+def pairs() -> Iterator[tuple[Pattern | None, Pattern]]:
+    """Yield every pair of holder and claimant reports that agree on the quorum mode."""
     for holder, claimant in product(list(holders()), list(claimants())):
         if holder is None or holder.quorum_mode == claimant.quorum_mode:
             yield holder, claimant
 
 
-def only_claimant_is_quorate(holder: Said, claimant: Said) -> bool:
-    """Whether a real quorum decides for the claimant."""
+def only_claimant_is_quorate(holder: Pattern, claimant: Pattern) -> bool:
+    """Return True if only the claimant has a majority quorum."""
     return claimant.quorum_mode == "majority" and claimant.quorate and not holder.quorate
 
 
 class _Region:
-    """EC2, its inventory, and nobody who listens."""
+    """A fake of EC2 and the inventory, which also discards all telemetry."""
 
     def __init__(self) -> None:
         self.where: str | None = None
@@ -101,7 +104,7 @@ class _Region:
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        assert (allow_reassociation, trust_describe) == (True, False), "no move lasts so long here"
+        assert (allow_reassociation, trust_describe) == (True, False), "unexpectedly slow move"
         self.where = interface
         return "eipassoc-1"
 
@@ -121,8 +124,8 @@ class _Region:
         return lambda *_, **__: None
 
 
-class Play:
-    """One pair: n1 holds the address in calm, then both begin to repeat theirs."""
+class PatternRunner:
+    """Runs pairs of patterns. Each run starts in the steady state, with n1 as the holder."""
 
     def __init__(self) -> None:
         self.now, self.store, region = BEGIN_MS, MemoryStore(), _Region()
@@ -136,21 +139,26 @@ class Play:
             clock=lambda: self.now,
             notifier=Silent(),
         )
-        stopped, started = Said("stopped", within_ms=10_000), Said("started", within_ms=10_000)
-        for name, said, awaiting in (
+        stopped, started = (
+            Pattern("stopped", within_ms=10_000),
+            Pattern("started", within_ms=10_000),
+        )
+        for name, pattern, awaiting in (
             ("n2", stopped, False),
             ("n1", started, True),
             ("n1", started, False),
             ("n2", stopped, False),
         ):
-            self._say(name, said, 99_000, awaiting=awaiting)
+            self._send_report(name, pattern, 99_000, awaiting=awaiting)
             self.now += 2_500
-        self._begin, self._calm = self.now, self._snapshot
+        self._begin, self._steady_state = self.now, self._state
 
-    def _say(self, name: str, said: Said, for_ms: int, *, awaiting: bool) -> None:
+    def _send_report(self, name: str, pattern: Pattern, for_ms: int, *, awaiting: bool) -> None:
         self._seq += 1
-        known = said.state != "missing"
-        ours = PacemakerStatus(said.pacemaker, None, said.quorate, said.quorum_mode, said.members)
+        known = pattern.state != "missing"
+        pacemaker_status = PacemakerStatus(
+            pattern.pacemaker, None, pattern.quorate, pattern.quorum_mode, pattern.members
+        )
         report = NodeReport(
             "web",
             name,
@@ -159,38 +167,38 @@ class Play:
             5,
             self._seq,
             0,
-            said.within_ms,
+            pattern.within_ms,
             "heartbeat",
-            ours,
-            tuple(Suspect(peer, for_ms) for peer in said.suspects),
-            {"eip": ResourceState(said.state, for_ms)} if known else {},
+            pacemaker_status,
+            tuple(Suspect(peer, for_ms) for peer in pattern.suspects),
+            {"eip": ResourceState(pattern.state, for_ms)} if known else {},
             ("eip",) if awaiting and known else (),
-            said.failing,
+            pattern.failing,
             None,
         )
         self._arbiter.on_report(report, self.now)
 
-    def granted_after_ms(self, holder: Said | None, claimant: Said) -> int | None:
-        """After how long the claimant has the address, or None if it never gets it."""
+    def granted_after_ms(self, holder: Pattern | None, claimant: Pattern) -> int | None:
+        """Return how long the claimant takes to get the address, or None if it never does."""
         begin = self.now = self._begin
-        self.store._clusters["web"] = self._calm  # noqa: SLF001 - snapshots are immutable
+        self.store._clusters["web"] = self._steady_state  # noqa: SLF001 - states are immutable
         self._region.where = "eni-1"
-        due = {"n1": begin if holder else begin + 2 * PLAYED_MS, "n2": begin}
+        due = {"n1": begin if holder else begin + 2 * RUN_DURATION_MS, "n2": begin}
         while True:
             name = "n1" if due["n1"] <= due["n2"] else "n2"
             self.now = due[name]
-            if self.now > begin + PLAYED_MS:
+            if self.now > begin + RUN_DURATION_MS:
                 return None
-            said = holder if name == "n1" else claimant
-            assert said is not None
-            self._say(name, said, self.now - begin, awaiting=name == "n2")
-            due[name] += said.within_ms + (LATE_MS if name == "n1" else 0)
-            now = self._snapshot.addresses["eip"]
-            if now.holder == IDS["n2"] and now.phase is Phase.SETTLED:
+            pattern = holder if name == "n1" else claimant
+            assert pattern is not None
+            self._send_report(name, pattern, self.now - begin, awaiting=name == "n2")
+            due[name] += pattern.within_ms + (LATE_MS if name == "n1" else 0)
+            address = self._state.addresses["eip"]
+            if address.holder == IDS["n2"] and address.phase is Phase.SETTLED:
                 return self.now - begin
 
     @property
-    def _snapshot(self) -> ClusterState:
-        snapshot = self.store.read("web")
-        assert snapshot is not None
-        return snapshot
+    def _state(self) -> ClusterState:
+        cluster_state = self.store.read("web")
+        assert cluster_state is not None
+        return cluster_state

@@ -1,8 +1,8 @@
-"""Scenarios: files of the corpus to snapshots, policies and expected decisions.
+"""Loads the corpus files into cluster states, policies and expected decisions.
 
-A scenario says what differs from a calm cluster, in which every node has just reported, is
-online, sees all others, and has the resource stopped for a minute. One that begins with `like`
-is another scenario with the facts under `but` changed, each named by its path.
+A scenario lists its differences from a healthy cluster, in which every node has just reported, is
+online, can reach all other nodes, and has had the resource stopped for a minute. A scenario with
+`like` is a copy of another scenario, with the changes that `but` lists by path.
 """
 
 from __future__ import annotations
@@ -26,7 +26,15 @@ CORPUS = Path(__file__).with_name("corpus")
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """The decision that must come; `to` is the node that gets it, by its key in the scenario."""
+    """The decision that a scenario expects.
+
+    Attributes:
+        rule: The ID of the rule that decides.
+        kind: `keep`, `update`, `grant` or `resume`.
+        sentence: The decision's message.
+        to: The scenario's key for the node that gets the grant, or None.
+        calm: Whether the decision is routine.
+    """
 
     rule: str
     kind: str
@@ -37,9 +45,20 @@ class Expected:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One situation; `narrowly_not` is the rule that decides the one it is like, one fact away.
+    """One situation and its expected decision.
 
-    `keys` are the scenario's own names of instances.
+    Attributes:
+        name: The scenario's unique name.
+        says: The description of the situation.
+        snapshot: The cluster's state.
+        resource: The resource whose address is decided.
+        policy: The policy that the rules use.
+        expected: The expected decision.
+        like: The name of the base scenario, or None.
+        but: The paths of the facts that differ from the base scenario.
+        narrowly_not: For a near miss, the rule that decides the base scenario, which differs in one
+            fact.
+        keys: The scenario's key for each node, by instance ID.
     """
 
     name: str
@@ -54,38 +73,40 @@ class Scenario:
     keys: Mapping[str, str]
 
     def decided(self) -> Decision:
-        """What the shipped rules decide."""
+        """Return the decision of the production rules."""
         return decide(self.snapshot, self.resource, self.policy, NOW)
 
 
 @cache
 def corpus(folder: Path = CORPUS) -> dict[str, Scenario]:
-    """All scenarios by name, in the order of files and lines.
+    """Return all scenarios by name, in file and line order.
 
     Raises:
-        CorpusError: for anything that is unknown, missing or doubled.
+        CorpusError: A key or name is unknown, missing or duplicated.
     """
     raw: dict[str, dict[str, Any]] = {}
     for path in sorted(folder.glob("*.yaml")):
         for entry in yaml.safe_load(path.read_text(encoding="utf-8")):
             name = entry.get("name")
             if not isinstance(name, str) or name in raw:
-                raise CorpusError(f"{path.name}: a scenario has no name, or a doubled one: {name}")
+                raise CorpusError(
+                    f"{path.name}: a scenario has a missing or duplicate name: {name}"
+                )
             raw[name] = entry
     return {name: read(name, raw) for name in raw}
 
 
 def read(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
-    """One scenario, with those that it is like."""
+    """Build one scenario, including the facts that it inherits."""
     root = Section(name, expanded(name, raw))
     expect = root.section("expect")
     nodes = root.sections("nodes")
     names = tuple(node.take("name", key) for key, node in nodes.items())
-    made = {
+    nodes_by_key = {
         key: node_from(node, number, names[number - 1], names)
         for number, (key, node) in enumerate(nodes.items(), 1)
     }
-    instances = {key: node.instance_id for key, node in made.items()}
+    instances = {key: node.instance_id for key, node in nodes_by_key.items()}
     addresses = {
         resource: address_from(section, resource, number, instances)
         for number, (resource, section) in enumerate(root.sections("addresses").items(), 1)
@@ -97,7 +118,7 @@ def read(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
         snapshot=ClusterState(
             cluster_id="web",
             version=12,
-            nodes={node.instance_id: node for node in made.values()},
+            nodes={node.instance_id: node for node in nodes_by_key.values()},
             addresses=addresses,
             paused_until_ms=NOW + paused_ms if paused_ms else 0,
         ),
@@ -114,7 +135,7 @@ def read(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
 
 
 def expanded(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
-    """The scenario with what it takes from the one it is like."""
+    """Return a scenario's document merged with that of its base scenario."""
     entry = raw[name]
     if "like" not in entry:
         return entry
@@ -148,7 +169,7 @@ def _expected(section: Section) -> Expected:
 
 
 def found(scenario: Scenario) -> Expected:
-    """What the shipped rules make of a scenario, in the words of the corpus."""
+    """Return the actual decision for a scenario, in the format of the corpus."""
     decision = scenario.decided()
     to = scenario.keys[decision.holder] if isinstance(decision, Grant) else None
     return Expected(

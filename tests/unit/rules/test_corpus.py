@@ -1,4 +1,4 @@
-"""The corpus is the specification: the shipped rules decide every scenario as it says."""
+"""Tests that the rules decide every scenario as the corpus, their specification, expects."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ RULE_IDS = [page.rule_id(rule.__name__) for rule in RULES]
 
 
 @pytest.mark.parametrize("scenario", corpus().values(), ids=lambda scenario: scenario.name)
-def test_the_rules_decide_as_the_scenario_says(scenario: Scenario) -> None:
+def test_rules_make_the_expected_decision(scenario: Scenario) -> None:
     assert found(scenario) == scenario.expected
 
 
 @pytest.mark.parametrize("could_run", [True, False])
-def test_no_rule_rests_on_what_pacemakers_scheduler_would_do(could_run: bool) -> None:
-    """A claim says that Pacemaker runs it: a simulation must neither refuse nor bring a move."""
-    said = {"could_run": could_run, "next_node": "n9" if could_run else "", "reason": "so"}
+def test_decision_does_not_depend_on_scheduler_prediction(could_run: bool) -> None:
+    """A claim means that Pacemaker runs the resource, so a prediction must not affect a move."""
+    prediction = {"could_run": could_run, "next_node": "n9" if could_run else "", "reason": "so"}
     for scenario in corpus().values():
         nodes = {
-            instance: replace(node, report=node.report and saying(node.report, said))
+            instance: replace(node, report=node.report and with_prediction(node.report, prediction))
             for instance, node in scenario.snapshot.nodes.items()
         }
-        told = replace(scenario, snapshot=replace(scenario.snapshot, nodes=nodes))
-        assert found(told) == scenario.expected, scenario.name
+        modified = replace(scenario, snapshot=replace(scenario.snapshot, nodes=nodes))
+        assert found(modified) == scenario.expected, scenario.name
 
 
-def saying(report: LastReport, said: dict[str, Any]) -> LastReport:
-    resources = {name: replace(entry, **said) for name, entry in report.resources.items()}
+def with_prediction(report: LastReport, prediction: dict[str, Any]) -> LastReport:
+    resources = {name: replace(entry, **prediction) for name, entry in report.resources.items()}
     return replace(report, resources=resources)
 
 
@@ -50,7 +50,7 @@ def test_every_rule_fires_in_some_scenario(rule: str) -> None:
 
 
 @pytest.mark.parametrize("rule", RULE_IDS)
-def test_every_rule_narrowly_does_not_fire_in_some_scenario(rule: str) -> None:
+def test_every_rule_has_a_near_miss_scenario(rule: str) -> None:
     assert any(scenario.narrowly_not == rule for scenario in corpus().values())
 
 
@@ -59,27 +59,29 @@ def test_every_rule_narrowly_does_not_fire_in_some_scenario(rule: str) -> None:
     [scenario for scenario in corpus().values() if scenario.narrowly_not],
     ids=lambda scenario: scenario.name,
 )
-def test_a_narrow_miss_is_one_fact_away_from_a_hit(scenario: Scenario) -> None:
+def test_near_miss_differs_from_a_match_in_one_fact(scenario: Scenario) -> None:
     assert scenario.like is not None
     assert len(scenario.but) == 1
     assert found(corpus()[scenario.like]).rule == scenario.narrowly_not
     assert found(scenario).rule != scenario.narrowly_not
 
 
-def test_a_fact_that_is_changed_is_one_value() -> None:
+def test_each_changed_fact_is_a_single_value() -> None:
     for path in CORPUS.glob("*.yaml"):
         for entry in yaml.safe_load(path.read_text(encoding="utf-8")):
             for fact in entry.get("but", {}).values():
                 assert not isinstance(fact, dict) or len(fact) == 1, (entry["name"], fact)
 
 
-def test_every_sentence_is_one_line_that_names_the_address() -> None:
+def test_every_message_is_one_line_that_names_the_address_or_request() -> None:
     for scenario in corpus().values():
         address = scenario.snapshot.addresses[scenario.resource]
-        named = f"{address.ip} ({address.resource})"
-        sentence = scenario.expected.sentence
-        assert named in sentence or "failover request ops-1 ended" in sentence, scenario.name
-        assert "\n" not in sentence
+        label = f"{address.ip} ({address.resource})"
+        decision_message = scenario.expected.sentence
+        assert label in decision_message or "failover request ops-1 ended" in decision_message, (
+            scenario.name
+        )
+        assert "\n" not in decision_message
 
 
 def test_the_page_is_up_to_date() -> None:
@@ -88,7 +90,7 @@ def test_the_page_is_up_to_date() -> None:
 
 
 class TestStrictness:
-    """A typing error in a scenario must not make it say less than it seems to."""
+    """A typo in a scenario must not make the scenario check less than it appears to."""
 
     GOOD: dict[str, Any] = {  # noqa: RUF012 - read only
         "name": "a",
@@ -98,7 +100,7 @@ class TestStrictness:
         "expect": {"rule": "R999", "kind": "keep", "sentence": "", "calm": True},
     }
 
-    def test_a_good_one_is_read(self) -> None:
+    def test_valid_scenario_is_read(self) -> None:
         assert read("a", {"a": self.GOOD}).name == "a"
 
     @pytest.mark.parametrize(
@@ -119,17 +121,17 @@ class TestStrictness:
         ],
         ids=lambda value: value if isinstance(value, str) else "",
     )
-    def test_what_is_not_known_is_an_error(self, change: dict[str, Any], message: str) -> None:
+    def test_invalid_key_or_value_is_an_error(self, change: dict[str, Any], message: str) -> None:
         with pytest.raises(CorpusError, match=message.replace(".", r"\.").replace("`", ".")):
             read("a", {"a": self.GOOD | change})
 
-    def test_changes_of_a_likeness_belong_under_but(self) -> None:
-        twin = {"name": "b", "says": "", "like": "a", "expect": {}, "paused_for": "3 s"}
+    def test_derived_scenario_must_list_changes_under_but(self) -> None:
+        derived = {"name": "b", "says": "", "like": "a", "expect": {}, "paused_for": "3 s"}
         with pytest.raises(CorpusError, match="belong under `but`: paused_for"):
-            read("b", {"a": self.GOOD, "b": twin})
+            read("b", {"a": self.GOOD, "b": derived})
 
-    def test_a_doubled_name_is_an_error(self, tmp_path: Path) -> None:
+    def test_duplicate_name_is_an_error(self, tmp_path: Path) -> None:
         text = yaml.safe_dump([self.GOOD, self.GOOD])
         (tmp_path / "a.yaml").write_text(text, encoding="utf-8")
-        with pytest.raises(CorpusError, match="doubled"):
+        with pytest.raises(CorpusError, match="duplicate name"):
             corpus(tmp_path)

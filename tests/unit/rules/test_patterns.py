@@ -1,4 +1,4 @@
-"""Liveness and safety over all constant patterns of two reports, exhaustively."""
+"""Exhaustive liveness and safety tests over all pairs of constant report patterns."""
 
 from __future__ import annotations
 
@@ -6,47 +6,56 @@ from collections import Counter
 from collections.abc import Sequence
 
 import pytest
-from unit.rules.patterns import START_WAIT_MS, Play, Said, only_claimant_is_quorate, pairs
+from unit.rules.patterns import (
+    START_WAIT_MS,
+    Pattern,
+    PatternRunner,
+    only_claimant_is_quorate,
+    pairs,
+)
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-"""All patterns take a minute of one processor, and a busy machine may have little of it left."""
+"""Running all patterns takes one CPU minute, which can be much longer on a busy machine."""
 
-Outcomes = dict[tuple[Said | None, Said], int | None]
+Outcomes = dict[tuple[Pattern | None, Pattern], int | None]
 
 
 @pytest.fixture(scope="module")
 def outcomes() -> Outcomes:
-    """After how long the claimant of each pair has the address."""
-    play = Play()
-    return {pair: play.granted_after_ms(*pair) for pair in pairs()}
+    """Return, for each pair, how long the claimant takes to get the address."""
+    runner = PatternRunner()
+    return {pair: runner.granted_after_ms(*pair) for pair in pairs()}
 
 
-def _kinds(found: Sequence[Said | None]) -> str:
-    """Which words of a holder those are, each with how many patterns have it."""
+def _summarize(patterns: Sequence[Pattern | None]) -> str:
+    """Summarize holder patterns by kind, with the number of patterns of each kind."""
     kinds = Counter(
-        f"{said.state}, Pacemaker {said.pacemaker}{', unhealthy' if said.failing else ''}"
-        if said
+        f"{pattern.state}, Pacemaker {pattern.pacemaker}{', unhealthy' if pattern.failing else ''}"
+        if pattern
         else "dead"
-        for said in found
+        for pattern in patterns
     )
     return "; ".join(f"{kind}: {count}" for kind, count in sorted(kinds.items()))
 
 
-def test_all_patterns_are_played(outcomes: Outcomes) -> None:
+def test_more_than_ten_thousand_pairs_are_run(outcomes: Outcomes) -> None:
     assert len(outcomes) > 10_000
 
 
-def test_a_holder_that_does_not_claim_is_replaced_while_a_start_waits(outcomes: Outcomes) -> None:
+def test_holder_that_does_not_claim_is_replaced_before_start_times_out(outcomes: Outcomes) -> None:
     late = [
         holder
         for (holder, _), after_ms in outcomes.items()
         if not (holder and holder.claims) and (after_ms is None or after_ms > START_WAIT_MS)
     ]
-    assert not late, f"never replaced in time: {_kinds(late)}"
+    assert not late, f"never replaced in time: {_summarize(late)}"
 
 
-def _robbed(outcomes: Outcomes, within_ms: int) -> list[tuple[Said, Said]]:
-    """Holders that claim at this cadence and lose it, unless only the claimant has real quorum."""
+def _find_false_positives(outcomes: Outcomes, within_ms: int) -> list[tuple[Pattern, Pattern]]:
+    """Return the pairs in which a holder loses the address although it claims every `within_ms`.
+
+    Pairs in which only the claimant has a majority quorum are excluded.
+    """
     return [
         (holder, claimant)
         for (holder, claimant), after_ms in outcomes.items()
@@ -54,22 +63,25 @@ def _robbed(outcomes: Outcomes, within_ms: int) -> list[tuple[Said, Said]]:
         and holder.claims
         and holder.within_ms == within_ms
         and after_ms is not None
-        # An agent that suspects a peer reports each second.
+        # An agent that suspects a peer reports every second.
         and not (holder.suspects and within_ms > 1_000)
         and not only_claimant_is_quorate(holder, claimant)
     ]
 
 
-def test_a_holder_that_claims_each_second_keeps_it(outcomes: Outcomes) -> None:
-    robbed = [holder for holder, _ in _robbed(outcomes, 1_000)]
-    assert not robbed, f"{len(robbed)} patterns: {_kinds(robbed)}"
+def test_holder_that_claims_every_second_keeps_the_address(outcomes: Outcomes) -> None:
+    false_positives = [holder for holder, _ in _find_false_positives(outcomes, 1_000)]
+    assert not false_positives, f"{len(false_positives)} patterns: {_summarize(false_positives)}"
 
 
-def test_a_calm_holder_is_taken_from_only_by_who_says_that_it_lost_it(outcomes: Outcomes) -> None:
-    """The price of three seconds: a holder that sees no cut reports each ten.
+def test_steady_state_holder_loses_address_only_if_claimant_reports_it_unreachable(
+    outcomes: Outcomes,
+) -> None:
+    """This is the cost of the 3 s timeout: a holder that sees no partition reports every 10 s.
 
-    Two honest nodes see the same cut, so this takes a claimant that lies; see docs/security.md.
+    Two honest nodes see the same partition, so this case requires a claimant that lies. See
+    docs/security.md.
     """
-    for holder, claimant in _robbed(outcomes, 10_000):
+    for holder, claimant in _find_false_positives(outcomes, 10_000):
         assert "n2" in holder.members
         assert "n1" not in claimant.members or "n1" in claimant.suspects

@@ -1,4 +1,4 @@
-"""The corpus finds bugs that are planted in the questions that rules ask."""
+"""Tests that the corpus detects bugs that are planted in the predicates that the rules use."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from eip_arbiter.decision.context import RuleContext
 from unit.rules.reading import corpus, found
 
 
-def failing() -> list[str]:
+def list_failing_scenarios() -> list[str]:
     return [name for name, each in corpus().items() if found(each) != each.expected]
 
 
@@ -27,12 +27,12 @@ def cached(function: Callable[[RuleContext], Any], name: str) -> Any:
 BUGS: dict[str, tuple[object, str, Any]] = {
     "any old claim counts": (RuleContext, "is_fresh", lambda _, node: node.report is not None),
     "a claim is fresh for longer": (liveness, "FRESH_SLACK_MS", models.FRESH_SLACK_MS + 1),
-    "a promise may be broken for longer": (
+    "a report deadline may be missed for longer": (
         case_module,
         "REPORT_SLACK_MS",
         models.REPORT_SLACK_MS + 1,
     ),
-    "silence lasts until now, whenever the claim was said": (
+    "silence is measured until now, not until the claim": (
         RuleContext,
         "holder_silence_ms",
         lambda case, _: case.now_ms - case.silence_since_ms,
@@ -47,19 +47,23 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "has_claimed",
         lambda node, resource: liveness.get_resource_state(node, resource) == "starting",
     ),
-    "half a second to answer": (RuleContext, "allowed_silence_ms", lambda _, __: 500),
-    "a calm holder must answer like one in an alarm": (
+    "the holder has half a second to report": (
+        RuleContext,
+        "allowed_silence_ms",
+        lambda _, __: 500,
+    ),
+    "a steady-state holder gets the fast reporting timeout": (
         RuleContext,
         "allowed_silence_ms",
         lambda case, _: case.policy.challenge_timeout_ms,
     ),
-    "any alarm opens the challenge": (
+    "any fast reporting starts the challenge": (
         RuleContext,
         "_challenge_start_ms",
         lambda _, node: node.challenge_since_ms,
     ),
-    "joining is giving up": (liveness, "PACEMAKER_RUNNING_STATES", ("online", "standby")),
-    "a release is not believed": (
+    "joining counts as a release": (liveness, "PACEMAKER_RUNNING_STATES", ("online", "standby")),
+    "a release is ignored": (
         RuleContext,
         "holder_release_reason",
         cached(lambda _: None, "holder_release_reason"),
@@ -69,7 +73,7 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "EXCLUSIVE_QUORUM_MODES",
         ("two_node", "majority"),
     ),
-    "a move that is never made binds the address": (
+    "a move that never completes blocks the address": (
         rules,
         "_should_finish_move",
         lambda case: case.is_moving,
@@ -79,23 +83,23 @@ BUGS: dict[str, tuple[object, str, Any]] = {
         "ineligible_reason",
         lambda _, n: n.nofailover,
     ),
-    "what cannot be read is given up": (
+    "an unreadable resource state counts as a release": (
         liveness,
         "release_reason",
         lambda node, resource: None if liveness.has_claimed(node, resource) else "gave up",
     ),
-    "any report is an answer": (
+    "any report answers a challenge": (
         liveness,
         "resource_reported_at_ms",
         lambda node, _: node.report.received_at_ms if node.report else 0,
     ),
     "a start without a readable view is no claim": (liveness, "UNCONFIRMED_START_MS", -1),
-    "an order waits for a target that cannot take over": (
+    "a failover request waits for a target that cannot take over": (
         orders,
         "target_refusal_reason",
         lambda *_, **__: None,
     ),
-    "an order ends with its grant": (
+    "a failover request ends with its grant": (
         orders,
         "is_group_served_by",
         lambda case, node: case.holder is node,
@@ -110,6 +114,6 @@ BUGS: dict[str, tuple[object, str, Any]] = {
 
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_fails_some_scenario(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert not failing()
+    assert not list_failing_scenarios()
     monkeypatch.setattr(*BUGS[bug])
-    assert failing()
+    assert list_failing_scenarios()
