@@ -1,4 +1,4 @@
-"""What is dropped before it costs a call to AWS, and what never is."""
+"""Which reports the limiter drops before they cause an AWS call, and which it never drops."""
 
 from __future__ import annotations
 
@@ -9,89 +9,102 @@ from eip_arbiter.arbitration.ratelimit import DROP_LOG_INTERVAL_MS, TOKENS_PER_S
 from support import builders
 
 
-class Door:
-    """One environment's intake, and a node in front of it that numbers what it sends."""
+class LimiterHarness:
+    """The limiter of one Lambda execution environment, and a node that sends numbered reports."""
 
     def __init__(self) -> None:
-        self.now_ms, self.told = builders.NOW, list[tuple[str, str]]()
-        self.intake = ReportLimiter(clock=lambda: self.now_ms, log_rejection=self._tell)
+        self.now_ms, self.logged = builders.NOW, list[tuple[str, str]]()
+        self.limiter = ReportLimiter(clock=lambda: self.now_ms, log_rejection=self._log_rejection)
         self.sent = 0
 
-    def _tell(self, reason: str, sentence: str) -> None:
-        self.told.append((reason, sentence))
+    def _log_rejection(self, reason: str, message: str) -> None:
+        self.logged.append((reason, message))
 
-    def drops(self, seq: int, node: int = 1) -> bool:
-        return self.intake.should_drop(replace(builders.node_report(node), seq=seq))
+    def is_dropped(self, seq: int, node: int = 1) -> bool:
+        return self.limiter.should_drop(replace(builders.node_report(node), seq=seq))
 
-    def hears(self, seconds: int, per_second: float, share: float = 1.0) -> int:
-        """How many get in of those that come here: a share of what the node sends."""
-        got_in, came = 0, 0.0
+    def send_reports(self, seconds: int, per_second: float, share: float = 1.0) -> int:
+        """Send reports at this rate, and return how many the limiter accepts.
+
+        `share` is the fraction of the node's reports that reaches this execution environment.
+        """
+        accepted, credit = 0, 0.0
         for _ in range(int(seconds * per_second)):
-            self.sent, came = self.sent + 1, came + share
+            self.sent, credit = self.sent + 1, credit + share
             self.now_ms += int(1000 / per_second)
-            if came >= 1.0:
-                came -= 1.0
-                got_in += not self.drops(self.sent)
-        return got_in
+            if credit >= 1.0:
+                credit -= 1.0
+                accepted += not self.is_dropped(self.sent)
+        return accepted
 
 
 @pytest.fixture
-def door() -> Door:
-    return Door()
+def harness() -> LimiterHarness:
+    return LimiterHarness()
 
 
-def test_what_an_agent_sends_is_never_dropped(door: Door) -> None:
+def test_reports_at_normal_agent_rates_are_never_dropped(harness: LimiterHarness) -> None:
     for _ in range(20):
-        assert door.hears(30, 4) == 120, "claims"
-        assert door.hears(60, 1) == 60, "an alert"
-        assert door.hears(3_600, 0.1) == 360, "calm"
-    assert door.hears(36_000, 0.1, share=0.01) == 36, "other environments took the rest"
-    assert door.told == []
-
-
-def test_a_queue_that_stood_for_a_minute_hands_over_all_that_it_kept(door: Door) -> None:
-    assert not any(door.drops(seq) for seq in range(60 * 4))
-
-
-@pytest.mark.parametrize("share", [1.0, 0.01], ids=["all of it", "a hundredth"])
-def test_a_flood_is_dropped_however_little_of_it_comes_here(door: Door, share: float) -> None:
-    """An environment that each throttled write holds for half a second takes two a second."""
-    assert door.hears(1, 500, share) <= 305
-    door.told.clear()
-    assert door.hears(60, 500, share) == 0
-    assert 0 < len(door.told) <= 60_000 / DROP_LOG_INTERVAL_MS + 1
-    reason, sentence = door.told[-1]
-    number = f"{5_000 * share:.0f} reports of i-00000000000000001 dropped"
-    assert (reason, sentence) == (
-        "rate_limited",
-        f"{number}: more than {TOKENS_PER_SECOND:g} a second",
+        assert harness.send_reports(30, 4) == 120, "reports during a claim"
+        assert harness.send_reports(60, 1) == 60, "fast reporting"
+        assert harness.send_reports(3_600, 0.1) == 360, "steady state"
+    assert harness.send_reports(36_000, 0.1, share=0.01) == 36, (
+        "other environments received the rest"
     )
-    assert not door.drops(1, node=2), "somebody else is heard"
-    door.now_ms += 1_000
-    assert door.hears(60, 1) == 60, "so is the node once it is calm"
+    assert harness.logged == []
 
 
-@pytest.mark.parametrize("starts", [0, 1], ids=["the same again", "a new start each time"])
-def test_a_flood_that_does_not_count_on_is_one_as_well(door: Door, starts: int) -> None:
-    report, got_in = builders.node_report(1), 0
+def test_backlog_of_one_minute_is_accepted_in_one_burst(harness: LimiterHarness) -> None:
+    assert not any(harness.is_dropped(seq) for seq in range(60 * 4))
+
+
+@pytest.mark.parametrize("share", [1.0, 0.01], ids=["all reports", "one percent"])
+def test_flood_is_dropped_even_if_this_environment_receives_only_a_small_share(
+    harness: LimiterHarness, share: float
+) -> None:
+    """If each throttled write takes 0.5 s, an environment receives only two reports per second."""
+    assert harness.send_reports(1, 500, share) <= 305
+    harness.logged.clear()
+    assert harness.send_reports(60, 500, share) == 0
+    assert 0 < len(harness.logged) <= 60_000 / DROP_LOG_INTERVAL_MS + 1
+    reason, message = harness.logged[-1]
+    prefix = f"{5_000 * share:.0f} reports of i-00000000000000001 dropped"
+    assert (reason, message) == (
+        "rate_limited",
+        f"{prefix}: more than {TOKENS_PER_SECOND:g} a second",
+    )
+    assert not harness.is_dropped(1, node=2), "another node's report must be accepted"
+    harness.now_ms += 1_000
+    assert harness.send_reports(60, 1) == 60, "reports must be accepted after the flood"
+
+
+@pytest.mark.parametrize(
+    "incarnation_step", [0, 1], ids=["same report", "new incarnation each time"]
+)
+def test_flood_is_dropped_even_if_its_sequence_number_does_not_increase(
+    harness: LimiterHarness, incarnation_step: int
+) -> None:
+    report, accepted = builders.node_report(1), 0
     for number in range(2 * 600):
-        door.now_ms += 500
-        incarnation = report.incarnation + starts * number
-        got_in += not door.intake.should_drop(replace(report, incarnation=incarnation))
-    assert got_in < 2 * 600 * 0.95
+        harness.now_ms += 500
+        incarnation = report.incarnation + incarnation_step * number
+        accepted += not harness.limiter.should_drop(replace(report, incarnation=incarnation))
+    assert accepted < 2 * 600 * 0.95
 
 
-def test_a_clock_that_steps_back_mutes_nobody(door: Door) -> None:
-    door.hears(10, 4)
-    door.now_ms -= 3_600_000
-    assert door.hears(600, 4) == 2_400
+def test_reports_are_accepted_after_the_clock_steps_back(harness: LimiterHarness) -> None:
+    harness.send_reports(10, 4)
+    harness.now_ms -= 3_600_000
+    assert harness.send_reports(600, 4) == 2_400
 
 
-def test_malformed_events_are_told_by_themselves_while_they_are_few(door: Door) -> None:
-    assert all(door.intake.should_log_rejection("a") for _ in range(300))
-    assert not door.intake.should_log_rejection("a")
-    assert door.intake.should_log_rejection("b")
-    assert "1 rejected events of a dropped" in door.told[0][1]
+def test_rejections_are_logged_individually_up_to_a_limit_per_sender(
+    harness: LimiterHarness,
+) -> None:
+    assert all(harness.limiter.should_log_rejection("a") for _ in range(300))
+    assert not harness.limiter.should_log_rejection("a")
+    assert harness.limiter.should_log_rejection("b")
+    assert "1 rejected events of a dropped" in harness.logged[0][1]
 
 
 def test_delayed_reports_do_not_make_current_reports_count_as_a_flood() -> None:

@@ -1,4 +1,4 @@
-"""What addresses become by EC2's tags: one entry for each allocation, doubles refused."""
+"""How EC2 tags change a cluster's addresses: one entry per allocation, and no duplicates."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from support import builders
 N1 = replace(builders.node(1, None), private_ips=("10.0.0.11", "10.0.0.12", "10.0.0.13"))
 
 
-def entry(resource: str, allocation: int, index: int = 0, **more: object) -> Address:
-    held = {"holder": N1.instance_id, "term": 10 + allocation, "rule": "R040"}
+def entry(resource: str, allocation: int, index: int = 0, **changes: object) -> Address:
+    """Return a registered address that is granted to n1."""
+    grant = {"holder": N1.instance_id, "term": 10 + allocation, "rule": "R040"}
     address = tag(resource, allocation, index)
-    return replace(address, **{**held, **more})  # type: ignore[arg-type]
+    return replace(address, **{**grant, **changes})  # type: ignore[arg-type]
 
 
 def tag(resource: str, allocation: int, index: int = 0) -> Address:
+    """Return an address as it is discovered from its EC2 tags."""
     return Address(resource, f"eipalloc-{allocation}", f"203.0.113.{allocation}", index)
 
 
@@ -33,16 +35,16 @@ def state(*addresses: Address, node: Node = N1) -> ClusterState:
 
 
 def kinds(plan: SyncPlan) -> list[str]:
-    return [what.value for what, _, _ in plan.changes]
+    return [kind.value for kind, _, _ in plan.changes]
 
 
-def test_what_the_tags_say_already_changes_nothing() -> None:
+def test_matching_tags_change_nothing() -> None:
     before = state(entry("eip", 1), entry("vip", 2, 1))
     plan = plan_sync(before, (tag("vip", 2, 1), tag("eip", 1)))
     assert (plan.addresses, plan.changes, plan.tag_errors) == (before.addresses, (), ())
 
 
-REMEDY = "restore the tag, or run 'leave' and then 'join' to apply it"
+REMEDIATION = "restore the tag, or run 'leave' and then 'join' to apply it"
 
 
 @pytest.mark.parametrize(
@@ -64,7 +66,7 @@ class TestEditedTag:
         before = state(entry("eip", 1))
         plan = plan_sync(before, (tagged,))
         assert (plan.addresses, plan.changes) == (before.addresses, ())
-        assert plan.tag_errors == (f"{mismatch}: {REMEDY}",)
+        assert plan.tag_errors == (f"{mismatch}: {REMEDIATION}",)
 
     def test_is_applied_before_the_first_grant(self, tagged: Address, mismatch: str) -> None:
         reporting = replace(N1, report=builders.holding().report)
@@ -121,7 +123,7 @@ def test_another_destination_for_an_overlay_resource_is_a_mismatch() -> None:
     assert (plan.addresses, len(plan.tag_errors)) == ({"vip": GRANTED_OVERLAY}, 1)
 
 
-def test_an_address_without_a_tag_stays_and_one_of_another_cluster_leaves() -> None:
+def test_untagged_address_stays_and_address_tagged_for_another_cluster_is_removed() -> None:
     before = state(entry("eip", 1), entry("vip", 2, 1))
     assert plan_sync(before, ()).addresses == before.addresses
     plan = plan_sync(before, (), elsewhere=("eipalloc-2",))
@@ -136,33 +138,33 @@ def test_resource_name_is_free_once_its_address_is_tagged_for_another_cluster() 
 
 
 @pytest.mark.parametrize(
-    ("tagged", "same"),
+    ("tagged", "tag_key"),
     [
         ((tag("eip", 1, 0), tag("eip", 2, 1)), "eip-arbiter:resource"),
         ((tag("eip", 1, 0), tag("vip", 2, 0)), "eip-arbiter:private-ip-index"),
     ],
 )
-def test_doubles_among_the_tags_are_refused(tagged: tuple[Address, ...], same: str) -> None:
-    with pytest.raises(ReportRejected, match=f"have the same {same}"):
+def test_duplicate_tag_values_are_rejected(tagged: tuple[Address, ...], tag_key: str) -> None:
+    with pytest.raises(ReportRejected, match=f"have the same {tag_key}"):
         plan_sync(state(), tagged)
 
 
-def test_one_that_lost_its_tag_keeps_its_place_while_a_node_speaks_of_its_resource() -> None:
-    """Else a new one would be put there, and the two would displace each other for ever."""
-    speaks = replace(N1, report=builders.holding().report)
+def test_untagged_address_keeps_its_private_ip_index_while_a_node_reports_its_resource() -> None:
+    """Otherwise, a new address would take the index, and the two would displace each other."""
+    reporting = replace(N1, report=builders.holding().report)
     new = tag("vip", 2, 0)
-    plan = plan_sync(state(entry("eip", 1), node=speaks), (new,))
+    plan = plan_sync(state(entry("eip", 1), node=reporting), (new,))
     assert set(plan.addresses) == {"eip"}
     assert len(plan.tag_errors) == 1
-    given_up = plan_sync(state(entry("eip", 1)), (new,))
-    assert set(given_up.addresses) == {"eip", "vip"}
+    plan_without_report = plan_sync(state(entry("eip", 1)), (new,))
+    assert set(plan_without_report.addresses) == {"eip", "vip"}
 
 
-def test_whether_a_service_may_start_without_its_address_is_the_tags_word() -> None:
-    waits = replace(tag("eip", 1), require_address=True)
-    plan = plan_sync(state(entry("eip", 1)), (waits,))
+def test_require_address_tag_is_applied_to_a_granted_address() -> None:
+    tagged = replace(tag("eip", 1), require_address=True)
+    plan = plan_sync(state(entry("eip", 1)), (tagged,))
     assert plan.addresses == {"eip": entry("eip", 1, require_address=True)}
-    assert [(what.value, text) for what, _, text in plan.changes] == [
+    assert [(kind.value, text) for kind, _, text in plan.changes] == [
         ("chosen", "203.0.113.1 (eip) has a new start policy: its service waits for it")
     ]
-    assert plan_sync(state(plan.addresses["eip"]), (waits,)).changes == ()
+    assert plan_sync(state(plan.addresses["eip"]), (tagged,)).changes == ()

@@ -1,4 +1,4 @@
-"""The schema in events/ and the reader in the contract agree, sample by sample."""
+"""The JSON schema in events/ and the contract's parser agree on each sample report."""
 
 from __future__ import annotations
 
@@ -25,26 +25,26 @@ def load(path: Path) -> Any:
     return json.loads(path.read_text())
 
 
-def test_there_are_samples_of_both_kinds() -> None:
+def test_accepted_and_rejected_samples_exist() -> None:
     assert len(ACCEPTED) >= 10
     assert len(REJECTED) >= 25
 
 
 @pytest.mark.parametrize("path", ACCEPTED, ids=lambda p: p.stem)
-def test_an_accepted_sample_is_read_and_written_again_without_loss(path: Path) -> None:
+def test_accepted_sample_is_parsed_and_serialized_without_loss(path: Path) -> None:
     event = load(path)
     VALIDATOR.validate(event["detail"])
     report = parse_envelope(event).report
-    again = report.to_detail()
-    VALIDATOR.validate(again)
-    assert parse_report(again) == report
-    assert {k: event["detail"][k] for k in again if k != "pacemaker"} == {
-        k: v for k, v in again.items() if k != "pacemaker"
+    serialized = report.to_detail()
+    VALIDATOR.validate(serialized)
+    assert parse_report(serialized) == report
+    assert {k: event["detail"][k] for k in serialized if k != "pacemaker"} == {
+        k: v for k, v in serialized.items() if k != "pacemaker"
     }
 
 
 @pytest.mark.parametrize("path", REJECTED, ids=lambda p: p.stem)
-def test_a_rejected_sample_is_rejected_for_its_stated_reason(path: Path) -> None:
+def test_rejected_sample_is_rejected_for_its_stated_reason(path: Path) -> None:
     sample = load(path)
     with pytest.raises(ReportRejected) as caught:
         parse_envelope(sample["event"])
@@ -54,59 +54,59 @@ def test_a_rejected_sample_is_rejected_for_its_stated_reason(path: Path) -> None
 
 
 @pytest.mark.parametrize("path", REJECTED, ids=lambda p: p.stem)
-def test_the_schema_rejects_what_the_reader_rejects_in_the_body(path: Path) -> None:
+def test_schema_rejects_each_report_body_that_the_parser_rejects(path: Path) -> None:
     sample = load(path)
     detail = sample["event"].get("detail")
     in_envelope = sample["reason"] == "identity" or path.stem == "other-detail-type"
-    # JSON Schema cannot relate two properties: the reader alone can.
+    # JSON Schema cannot compare two properties, so only the parser rejects that sample.
     if in_envelope or path.stem == "awaiting-unlisted-resource":
         return
-    # In JSON Schema 1 and true differ, and so they must here.
+    # JSON Schema distinguishes 1 from true, so the parser must distinguish them too.
     assert not VALIDATOR.is_valid(detail)
 
 
-def test_all_problems_are_said_at_once() -> None:
+def test_rejection_lists_all_invalid_fields() -> None:
     detail = load(ACCEPTED[0])["detail"] | {"seq": "x", "cause": "whim", "node_name": ""}
     with pytest.raises(ReportRejected, match=r"node_name.*seq.*cause"):
         parse_report(detail)
 
 
-def test_the_source_that_the_agent_uses_is_the_one_that_is_read() -> None:
+def test_parser_accepts_the_event_source_that_the_agent_builds() -> None:
     event = load(ACCEPTED[0])
     report = parse_report(event["detail"])
     event["source"] = build_event_source("aws", "eu-central-1", "123456789012", report.instance_id)
     assert parse_envelope(event).report == report
 
 
-def test_a_report_was_said_by_the_end_of_the_second_in_which_eventbridge_took_it() -> None:
+def test_send_time_is_the_end_of_the_second_in_the_eventbridge_timestamp() -> None:
     event = {**load(ACCEPTED[0]), "time": "2026-11-22T13:00:00Z"}
     assert parse_envelope(event).sent_at_ms == 1_795_352_400_999
 
 
-def test_ec2_names_instance_and_state() -> None:
+def test_ec2_event_yields_instance_id_state_and_time() -> None:
     event = load(EVENTS / "ec2-instance-stopping.json")
-    said_at_ms = 1_795_352_400_000  # 2026-11-22T13:00:00Z
-    assert parse_instance_state(event) == (event["detail"]["instance-id"], "stopping", said_at_ms)
+    sent_at_ms = 1_795_352_400_000  # 2026-11-22T13:00:00Z
+    assert parse_instance_state(event) == (event["detail"]["instance-id"], "stopping", sent_at_ms)
 
 
 @pytest.mark.parametrize("time", [None, "", 7, "yesterday", "2026-11-22T13:00:00"])
 @pytest.mark.parametrize(
-    ("read", "path"),
+    ("parse", "path"),
     [
         (parse_instance_state, EVENTS / "ec2-instance-stopping.json"),
         (parse_envelope, ACCEPTED[0]),
     ],
 )
-def test_an_event_without_a_time_is_malformed(
-    read: Callable[[Any], object], path: Path, time: Any
+def test_event_without_a_valid_timestamp_is_malformed(
+    parse: Callable[[Any], object], path: Path, time: Any
 ) -> None:
     with pytest.raises(ReportRejected, match="the event has no valid timestamp") as caught:
-        read({**load(path), "time": time})
+        parse({**load(path), "time": time})
     assert caught.value.reason == "malformed"
 
 
 @pytest.mark.parametrize("detail", [None, [], {}, {"instance-id": "i-1"}, {"instance-id": 7}])
-def test_an_ec2_event_without_an_instance_is_malformed(detail: Any) -> None:
+def test_ec2_event_without_a_valid_instance_id_is_malformed(detail: Any) -> None:
     with pytest.raises(ReportRejected) as caught:
         parse_instance_state({"source": "aws.ec2", "detail": detail})
     assert caught.value.reason == "malformed"
@@ -123,9 +123,7 @@ JSON = st.recursive(
 
 @settings(max_examples=100, deadline=None)
 @given(field=st.sampled_from(sorted(SCHEMA["properties"])), value=JSON)
-def test_the_reader_and_the_schema_agree_on_any_value_of_any_property(
-    field: str, value: Any
-) -> None:
+def test_parser_and_schema_agree_on_any_value_of_any_property(field: str, value: Any) -> None:
     detail = load(ACCEPTED[0])["detail"] | {field: value}
     try:
         parse_report(detail)
@@ -133,8 +131,8 @@ def test_the_reader_and_the_schema_agree_on_any_value_of_any_property(
         accepted = False
     else:
         accepted = True
-    related = field in {"awaiting", "resources"}
-    if related and VALIDATOR.is_valid(detail):
+    is_cross_checked = field in {"awaiting", "resources"}
+    if is_cross_checked and VALIDATOR.is_valid(detail):
         return
-    # A float that is whole is an integer to JSON Schema; the reader is stricter about it.
+    # JSON Schema accepts a whole float as an integer, but the parser is stricter.
     assert accepted == VALIDATOR.is_valid(detail) or isinstance(value, float)

@@ -27,36 +27,36 @@ GRANTED = address(holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule
 MOVED = snapshot(at=replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
 
 
-def schema_of(kind: str) -> jsonschema.Draft202012Validator:
-    """The schema of a detail-type, as strict as a writer has to be: no property beside the known.
+def load_strict_schema(detail_type: str) -> jsonschema.Draft202012Validator:
+    """Return a validator for a detail type that also rejects unknown properties.
 
-    Its file has the detail-type's name in small letters.
+    A producer must not send unknown properties. The file name is the detail type in lowercase.
     """
-    path = EVENTS / f"{kind.lower().replace(' ', '-')}.schema.json"
+    path = EVENTS / f"{detail_type.lower().replace(' ', '-')}.schema.json"
     return jsonschema.Draft202012Validator(
         json.loads(path.read_text()) | {"additionalProperties": False}
     )
 
 
-def test_there_is_one_sample_and_one_schema_of_each_kind() -> None:
-    kinds = [ADDRESS_MOVED, HEARTBEAT, PROBLEM_OPENED, PROBLEM_RESOLVED]
-    assert [json.loads(path.read_text())["detail-type"] for path in SAMPLES] == kinds
+def test_each_notification_type_has_one_sample_and_one_schema() -> None:
+    detail_types = [ADDRESS_MOVED, HEARTBEAT, PROBLEM_OPENED, PROBLEM_RESOLVED]
+    assert [json.loads(path.read_text())["detail-type"] for path in SAMPLES] == detail_types
     schemas = {path.name for path in EVENTS.glob("*.schema.json")} - {"node-report.schema.json"}
-    assert len(schemas) == len(kinds)
+    assert len(schemas) == len(detail_types)
 
 
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
-def test_a_sample_holds_and_each_of_its_properties_is_needed(path: Path) -> None:
+def test_sample_is_valid_and_each_of_its_properties_is_required(path: Path) -> None:
     event: dict[str, Any] = json.loads(path.read_text())
     assert event["source"] == SOURCE
-    schema, detail = schema_of(event["detail-type"]), event["detail"]
+    schema, detail = load_strict_schema(event["detail-type"]), event["detail"]
     schema.validate(detail)
     for name in detail:
-        rest = {key: value for key, value in detail.items() if key != name}
-        assert not schema.is_valid(rest), name
+        incomplete = {key: value for key, value in detail.items() if key != name}
+        assert not schema.is_valid(incomplete), name
 
 
-def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
+def test_move_notification_includes_both_nodes_and_the_duration() -> None:
     moved = notifications.build_move_notification(
         MOVED, GRANTED, "eni-00000000000000001", "said"
     ).detail
@@ -64,6 +64,6 @@ def test_a_move_says_from_where_to_where_and_how_long_it_took() -> None:
     assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
 
 
-def test_an_address_that_comes_from_no_node_of_the_cluster_says_so() -> None:
+def test_move_from_outside_the_cluster_has_no_source_node() -> None:
     foreign = notifications.build_move_notification(MOVED, GRANTED, "eni-99999999999999999", "said")
     assert foreign.detail["from"] is None

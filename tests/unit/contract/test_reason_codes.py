@@ -39,8 +39,8 @@ CIBS = {
 
 @pytest.mark.parametrize("code", CIBS, ids=lambda code: code.value)
 def test_agent_reports_the_code_that_matches_the_cib(tmp_path: Path, code: ReasonCode) -> None:
-    found = Files(tmp_path).ask(CIBS[code])
-    assert (found.could_run, found.reason_code) == (False, code)
+    result = Files(tmp_path).ask(CIBS[code])
+    assert (result.could_run, result.reason_code) == (False, code)
 
 
 @pytest.mark.parametrize("code", [None, *ReasonCode])

@@ -1,4 +1,7 @@
-"""What the stolen keys of n2 can do in a day, against honest nodes that stay healthy."""
+"""The grace period after a false positive limits how often an attacker can move a floating IP.
+
+The attacker has stolen the credentials of n2. The other nodes are honest and stay healthy.
+"""
 
 from __future__ import annotations
 
@@ -26,35 +29,40 @@ from support.builders import (
     snapshot,
 )
 
-MOST_MOVES_A_DAY = 12
-"""As docs/security.md says."""
-BOTH = ("eip", "vip")
+MAX_MOVES_PER_DAY = 12
+"""The limit that docs/security.md documents."""
+RESOURCES = ("eip", "vip")
 
 
-class Theft:
-    """Three nodes and a group of two addresses. The active node asks for whatever it has lost."""
+class Attack:
+    """An attack on a cluster with three nodes and a group of two floating IPs.
+
+    The active node claims each IP that it has lost.
+    """
 
     def __init__(self) -> None:
-        addresses = {r: address(resource=r, granted_at_ms=NOW - 60_000) for r in BOTH}
+        addresses = {r: address(resource=r, granted_at_ms=NOW - 60_000) for r in RESOURCES}
         self.state = ClusterState("web", 1, {}, addresses)
-        self.now_ms, self.active, self.wanted = NOW, 1, BOTH
-        self.lies: dict[str, Any] = {}
-        self.moves: dict[str, list[int]] = {r: [] for r in BOTH}
+        self.now_ms, self.active, self.targets = NOW, 1, RESOURCES
+        self.forged_fields: dict[str, Any] = {}
+        self.moves: dict[str, list[int]] = {r: [] for r in RESOURCES}
 
-    def say(self, number: int, runs: tuple[str, ...], group: str = "all", **more: Any) -> None:
+    def send_report(
+        self, number: int, running: tuple[str, ...], group: str = "all", **changes: Any
+    ) -> None:
         instance = instance_id(number)
         resources = {
-            r: ResourceState("started" if r in runs else "stopped", HOUR_MS, group=group)
-            for r in BOTH
+            r: ResourceState("started" if r in running else "stopped", HOUR_MS, group=group)
+            for r in RESOURCES
         }
-        awaiting = tuple(r for r in runs if self.state.addresses[r].holder != instance)
+        awaiting = tuple(r for r in running if self.state.addresses[r].holder != instance)
         self.now_ms += 10
         report = last_report(
-            number, received_at_ms=self.now_ms, resources=resources, awaiting=awaiting, **more
+            number, received_at_ms=self.now_ms, resources=resources, awaiting=awaiting, **changes
         )
-        speaker = node(number, report, challenge_since_ms=NOW if awaiting else None)
-        self.state = replace(self.state, nodes={**self.state.nodes, instance: speaker})
-        for resource in BOTH:
+        sender = node(number, report, challenge_since_ms=NOW if awaiting else None)
+        self.state = replace(self.state, nodes={**self.state.nodes, instance: sender})
+        for resource in RESOURCES:
             self.decide(resource)
 
     def decide(self, resource: str) -> None:
@@ -71,122 +79,132 @@ class Theft:
             self.moves[resource].append(self.now_ms)
         self.state = replace(self.state, addresses={**self.state.addresses, resource: after})
 
-    def heartbeat(self) -> None:
-        self.say(self.active, BOTH, members=("n1", "n2", "n3"), quorum_mode="majority")
+    def send_heartbeat(self) -> None:
+        self.send_report(self.active, RESOURCES, members=("n1", "n2", "n3"), quorum_mode="majority")
 
-    def forge(self, runs: tuple[str, ...], **more: Any) -> None:
-        self.say(2, runs, members=("n2",), quorum_mode="majority", **self.lies, **more)
+    def forge_report(self, running: tuple[str, ...], **changes: Any) -> None:
+        self.send_report(
+            2, running, members=("n2",), quorum_mode="majority", **self.forged_fields, **changes
+        )
 
-    def steal(self, gap_ms: int) -> bool:
-        """Claims, with a forged quorum, from just after a heartbeat until just before the next."""
-        self.heartbeat()
-        self.forge(self.wanted[:1])
+    def try_to_steal(self, gap_ms: int) -> bool:
+        """Claim an IP with a forged quorum between two heartbeats, and return True on success."""
+        self.send_heartbeat()
+        self.forge_report(self.targets[:1])
         self.now_ms += gap_ms
-        self.forge(self.wanted[:1])
-        self.forge(BOTH if self.has_any else ())
-        return self.has_any
+        self.forge_report(self.targets[:1])
+        self.forge_report(RESOURCES if self.has_stolen_ip else ())
+        return self.has_stolen_ip
 
     @property
-    def has_any(self) -> bool:
+    def has_stolen_ip(self) -> bool:
         return any(each.holder == N2 for each in self.state.addresses.values())
 
 
-def releases(theft: Theft) -> None:
-    theft.forge(())
+def release_ips(attack: Attack) -> None:
+    attack.forge_report(())
 
 
-def falls_silent(theft: Theft) -> None:
-    theft.now_ms += 60_000
+def stop_reporting(attack: Attack) -> None:
+    attack.now_ms += 60_000
 
 
-def feigns_a_power_loss(theft: Theft) -> None:
-    falls_silent(theft)
-    theft.lies["incarnation"] = theft.now_ms // 1000
+def simulate_power_loss(attack: Attack) -> None:
+    stop_reporting(attack)
+    attack.forged_fields["incarnation"] = attack.now_ms // 1000
 
 
-def changes_victims(theft: Theft) -> None:
-    theft.say(theft.active, ())
-    theft.active = 4 - theft.active
-    feigns_a_power_loss(theft)
+def switch_victim(attack: Attack) -> None:
+    attack.send_report(attack.active, ())
+    attack.active = 4 - attack.active
+    simulate_power_loss(attack)
 
 
-def changes_addresses(theft: Theft) -> None:
-    theft.wanted = theft.wanted[1], theft.wanted[0]
-    releases(theft)
+def switch_target_ip(attack: Attack) -> None:
+    attack.targets = attack.targets[1], attack.targets[0]
+    release_ips(attack)
 
 
-def leads_the_group_by_drift(theft: Theft) -> None:
-    """Keeps one address by denying the group, and has it granted again to pull the other one."""
+def pull_group_via_drift(attack: Attack) -> None:
+    """Keep one IP by omitting its group, then fake drift so that the new grant pulls the other."""
     for _ in range(10):
-        theft.now_ms += 300_000
-        theft.forge(("vip",), group="")
-        theft.heartbeat()
-        theft.heartbeat()
-        theft.forge(("vip",), group="", public_ips=())
-        assert theft.state.addresses["vip"].rule == "R080"
-        theft.forge(BOTH, group="")
-    releases(theft)
+        attack.now_ms += 300_000
+        attack.forge_report(("vip",), group="")
+        attack.send_heartbeat()
+        attack.send_heartbeat()
+        attack.forge_report(("vip",), group="", public_ips=())
+        assert attack.state.addresses["vip"].rule == "R080"
+        attack.forge_report(RESOURCES, group="")
+    release_ips(attack)
 
 
-def waits_to_be_forgotten(theft: Theft) -> None:
-    releases(theft)
-    if len(theft.moves["eip"]) == 5:
-        theft.now_ms += DAY_MS
+def wait_for_false_positives_to_expire(attack: Attack) -> None:
+    release_ips(attack)
+    if len(attack.moves["eip"]) == 5:
+        attack.now_ms += DAY_MS
 
 
-def worst_day(gives_back: Callable[[Theft], None], gap_ms: int = 10_000) -> int:
-    theft = Theft()
-    while theft.now_ms < NOW + 3 * DAY_MS:
-        if theft.steal(gap_ms):
-            gives_back(theft)
-            theft.heartbeat()
-            assert not theft.has_any
-        theft.now_ms += HOUR_MS // 3
+def count_max_moves_per_day(strategy: Callable[[Attack], None], gap_ms: int = 10_000) -> int:
+    """Attack for three days, and return the most moves of one IP within any 24 hours.
+
+    `strategy` is how the attacker gives up the IPs after each successful attempt.
+    """
+    attack = Attack()
+    while attack.now_ms < NOW + 3 * DAY_MS:
+        if attack.try_to_steal(gap_ms):
+            strategy(attack)
+            attack.send_heartbeat()
+            assert not attack.has_stolen_ip
+        attack.now_ms += HOUR_MS // 3
     return max(
         sum(0 <= at - first < DAY_MS for at in moves)
-        for moves in theft.moves.values()
+        for moves in attack.moves.values()
         for first in moves
     )
 
 
 @pytest.mark.parametrize(
-    "gives_back",
+    "strategy",
     [
-        releases,
-        falls_silent,
-        feigns_a_power_loss,
-        changes_victims,
-        changes_addresses,
-        leads_the_group_by_drift,
-        waits_to_be_forgotten,
+        release_ips,
+        stop_reporting,
+        simulate_power_loss,
+        switch_victim,
+        switch_target_ip,
+        pull_group_via_drift,
+        wait_for_false_positives_to_expire,
     ],
 )
-def test_stolen_keys_make_at_most_twelve_moves_a_day(gives_back: Callable[[Theft], None]) -> None:
-    assert 4 <= worst_day(gives_back) <= MOST_MOVES_A_DAY
+def test_stolen_credentials_cause_at_most_twelve_moves_per_day(
+    strategy: Callable[[Attack], None],
+) -> None:
+    assert 4 <= count_max_moves_per_day(strategy) <= MAX_MOVES_PER_DAY
 
 
-def test_late_heartbeats_give_the_thief_no_more() -> None:
-    assert worst_day(releases, gap_ms=12_900) <= MOST_MOVES_A_DAY
+def test_late_heartbeats_do_not_raise_the_daily_move_limit() -> None:
+    assert count_max_moves_per_day(release_ips, gap_ms=12_900) <= MAX_MOVES_PER_DAY
 
 
 @pytest.mark.parametrize(
-    ("taken", "allowed_ms"),
+    ("takeover", "allowed_ms"),
     [
-        pytest.param(Takeover(1, NOW - HOUR_MS + 1, 0), 11_000, id="a wrong move"),
+        pytest.param(Takeover(1, NOW - HOUR_MS + 1, 0), 11_000, id="first false positive"),
         pytest.param(Takeover(1, NOW - HOUR_MS, 0), 3_000, id="an hour later"),
-        pytest.param(Takeover(1, NOW - HOUR_MS, 1), 12_000, id="the second one"),
-        pytest.param(Takeover(1, NOW - DAY_MS + 1, 9), 13_000, id="the tenth one"),
+        pytest.param(Takeover(1, NOW - HOUR_MS, 1), 12_000, id="second false positive"),
+        pytest.param(Takeover(1, NOW - DAY_MS + 1, 9), 13_000, id="tenth false positive"),
         pytest.param(Takeover(1, NOW - DAY_MS, 9), 3_000, id="a day later"),
-        pytest.param(Takeover(0, NOW - 60_000, 0), 3_000, id="the node had died"),
-        pytest.param(Takeover(1, NOW - 1, 0), 3_000, id="it has not spoken since"),
+        pytest.param(Takeover(0, NOW - 60_000, 0), 3_000, id="old holder has restarted"),
+        pytest.param(Takeover(1, NOW - 1, 0), 3_000, id="old holder has not reported since"),
     ],
 )
-def test_only_a_wrong_move_costs_patience(taken: Takeover, allowed_ms: int) -> None:
-    at = address(takeovers={N1[liveness.SHORT_ID]: taken})
-    case = RuleContext(snapshot(holding(), claiming(), at=at), at, POLICY, NOW)
-    assert case.allowed_silence_ms(claiming()) == allowed_ms
+def test_grace_period_is_extended_only_after_a_recent_false_positive(
+    takeover: Takeover, allowed_ms: int
+) -> None:
+    at = address(takeovers={N1[liveness.SHORT_ID]: takeover})
+    context = RuleContext(snapshot(holding(), claiming(), at=at), at, POLICY, NOW)
+    assert context.allowed_silence_ms(claiming()) == allowed_ms
 
 
-def test_a_move_off_an_unreadable_pacemaker_is_never_wrong() -> None:
+def test_failover_from_holder_that_cannot_read_pacemaker_is_never_a_false_positive() -> None:
     state = snapshot(holding(pacemaker_state="unknown"), claiming())
     assert not liveness.record_takeover(state, address(), NOW)

@@ -1,4 +1,4 @@
-"""Who gets the third vote, for how long, and that the addresses go nowhere else."""
+"""Which node gets the quorum device's vote and for how long, and that only it can get an IP."""
 
 from __future__ import annotations
 
@@ -25,116 +25,148 @@ from support.builders import (
     standing_by,
 )
 
-WHOLE, ALONE = Ballot(8, 8), Ballot(12, 8)
-KEEPS = ALONE._replace(keeps_vote=True)
-GAVE_UP: dict[str, Any] = {
+CONNECTED, ALONE = Ballot(8, 8), Ballot(12, 8)
+KEEPS_VOTE = ALONE._replace(keeps_vote=True)
+SERVICE_FAILED: dict[str, Any] = {
     "could_run": False,
     "reason": "db has failed",
     "reason_code": ReasonCode.RESOURCE_FAILED,
     "ballot": ALONE,
 }
-FORCED = address(request=FailoverRequest("o-1", N2, True, NOW - 1_000, NOW + 60_000))
-ORDERED = address(request=FailoverRequest("o-1", N2, False, NOW - 1_000, NOW + 60_000))
+WITH_FORCED_REQUEST = address(request=FailoverRequest("o-1", N2, True, NOW - 1_000, NOW + 60_000))
+WITH_REQUEST = address(request=FailoverRequest("o-1", N2, False, NOW - 1_000, NOW + 60_000))
 
 
 def asking(**changes: Any) -> Node:
-    """n2, which lost n1 3.5 s ago and starts nothing without a quorum."""
+    """Return n2, which lost contact with n1 3.5 s ago and starts nothing without quorum."""
     return claiming(**{"state": "stopped", "awaiting": (), "ballot": ALONE, **changes})
 
 
-def with_n1(cluster: ClusterState, word: str = LENT, ago_ms: int = 60_000) -> ClusterState:
-    return replace(cluster, votes={N1: Vote(word, 12, 0, NOW - ago_ms)})
+def with_n1_vote(
+    cluster: ClusterState, vote_state: str = LENT, ago_ms: int = 60_000
+) -> ClusterState:
+    """Return the cluster with a vote that n1 received `ago_ms` ago."""
+    return replace(cluster, votes={N1: Vote(vote_state, 12, 0, NOW - ago_ms)})
 
 
-SILENT = snapshot(dead(ballot=WHOLE), asking())
+SILENT_HOLDER = snapshot(dead(ballot=CONNECTED), asking())
+# Each case is a cluster state, followed by the expected vote states of n1 and n2.
 CASES = {
-    "a whole cluster": (snapshot(holding(ballot=WHOLE), standing_by(ballot=WHOLE)), None, None),
-    "a cut": (snapshot(holding(ballot=ALONE), asking()), LENT, REFUSED),
-    "the holder has yet to ask": (snapshot(holding(ballot=WHOLE), asking()), None, None),
-    "the holder's agent is old": (snapshot(holding(), asking()), None, None),
-    "the holder is silent": (SILENT, None, LENT),
-    "but not for 2.5 s": (snapshot(dead(ballot=WHOLE), asking(alarm_ms=2_500)), None, None),
-    "but AWS was away": (
+    "no partition": (
+        snapshot(holding(ballot=CONNECTED), standing_by(ballot=CONNECTED)),
+        None,
+        None,
+    ),
+    "partition": (snapshot(holding(ballot=ALONE), asking()), LENT, REFUSED),
+    "holder has not requested the vote yet": (
+        snapshot(holding(ballot=CONNECTED), asking()),
+        None,
+        None,
+    ),
+    "holder's agent is too old to send a ballot": (snapshot(holding(), asking()), None, None),
+    "holder is silent": (SILENT_HOLDER, None, LENT),
+    "holder is silent, but the challenge is only 2.5 s old": (
+        snapshot(dead(ballot=CONNECTED), asking(alarm_ms=2_500)),
+        None,
+        None,
+    ),
+    "holder is silent, but AWS was unreachable": (
         snapshot(dead(), asking(ballot=ALONE._replace(reconnected=True))),
         None,
         None,
     ),
-    "but it is paused": (replace(SILENT, paused_until_ms=NOW + 1), None, None),
-    "but n2 is nofailover": (snapshot(dead(), replace(asking(), nofailover=True)), None, None),
-    "EC2 calls the holder off": (snapshot(going("stopped", holding()), asking()), None, KEPT),
-    "the holder has left": (
+    "holder is silent, but the cluster is paused": (
+        replace(SILENT_HOLDER, paused_until_ms=NOW + 1),
+        None,
+        None,
+    ),
+    "holder is silent, but n2 is tagged nofailover": (
+        snapshot(dead(), replace(asking(), nofailover=True)),
+        None,
+        None,
+    ),
+    "EC2 reports the holder as stopped": (
+        snapshot(going("stopped", holding()), asking()),
+        None,
+        KEPT,
+    ),
+    "holder has stopped Pacemaker": (
         snapshot(standing_by(1, pacemaker_state="offline"), asking()),
         None,
         KEPT,
     ),
-    "the peer is long silent": (snapshot(dead(silent_ms=30_000), asking()), None, KEPT),
-    "a lease runs": (
-        with_n1(snapshot(dead(silent_ms=29_999, ballot=ALONE), asking())),
+    "holder has been silent for 30 s": (snapshot(dead(silent_ms=30_000), asking()), None, KEPT),
+    "n1's lease is still valid": (
+        with_n1_vote(snapshot(dead(silent_ms=29_999, ballot=ALONE), asking())),
         LENT,
         REFUSED,
     ),
-    "it has lapsed": (
-        with_n1(snapshot(dead(silent_ms=30_000, ballot=ALONE), asking())),
+    "n1's lease has expired": (
+        with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=ALONE), asking())),
         None,
         KEPT,
     ),
-    "a kept one does not": (
-        with_n1(snapshot(dead(silent_ms=10**8, ballot=KEEPS), asking())),
+    "kept vote does not expire": (
+        with_n1_vote(snapshot(dead(silent_ms=10**8, ballot=KEEPS_VOTE), asking())),
         LENT,
         REFUSED,
     ),
-    "but by EC2's word": (
-        with_n1(snapshot(going("stopped", dead(ballot=KEEPS)), asking())),
+    "kept vote ends when EC2 reports the node as stopped": (
+        with_n1_vote(snapshot(going("stopped", dead(ballot=KEEPS_VOTE)), asking())),
         REFUSED,
         KEPT,
     ),
-    "or by force": (
-        with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking(), at=FORCED)),
+    "kept vote ends with a forced request": (
+        with_n1_vote(
+            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking(), at=WITH_FORCED_REQUEST)
+        ),
         None,
         KEPT,
     ),
-    "which waits for the lease": (
-        with_n1(snapshot(dead(ballot=KEEPS), asking(), at=FORCED)),
+    "forced request waits for the lease to expire": (
+        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), asking(), at=WITH_FORCED_REQUEST)),
         LENT,
         REFUSED,
     ),
-    "but not by an order without force": (
-        with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking(), at=ORDERED)),
+    "kept vote survives a request without force": (
+        with_n1_vote(
+            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking(), at=WITH_REQUEST)
+        ),
         LENT,
         REFUSED,
     ),
-    "or by a heal that only n2 told of": (
-        with_n1(snapshot(dead(ballot=KEEPS), asking(ballot=Ballot(20, 16)))),
+    "kept vote ends when only n2 reports that the partition healed": (
+        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), asking(ballot=Ballot(20, 16)))),
         None,
         LENT,
     ),
-    "a heal ends it": (
-        with_n1(snapshot(holding(ballot=Ballot(16, 16)), standing_by(ballot=Ballot(16, 16)))),
+    "vote ends when the partition heals": (
+        with_n1_vote(snapshot(holding(ballot=Ballot(16, 16)), standing_by(ballot=Ballot(16, 16)))),
         None,
         None,
     ),
-    "the holder's service failed": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP), asking())),
+    "holder's service failed": (
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking())),
         RECALLED,
         REFUSED,
     ),
-    "but its quorum is new": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP), asking()), ago_ms=14_000),
+    "holder's service failed, but its vote is recent": (
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking()), ago_ms=14_000),
         LENT,
         REFUSED,
     ),
-    "but n2's failed too": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP), asking(state="failed"))),
+    "service failed on both nodes": (
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking(state="failed"))),
         LENT,
         REFUSED,
     ),
-    "or it has had its turn": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP), asking(ballot=Ballot(12, 8, 1)))),
+    "holder's service failed, but n2 has already returned the vote": (
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking(ballot=Ballot(12, 8, 1)))),
         LENT,
         REFUSED,
     ),
-    "a winner in standby yields to the holder": (
-        with_n1(
+    "winner in standby mode yields to the holder": (
+        with_n1_vote(
             snapshot(
                 standing_by(1, pacemaker_state="standby", ballot=ALONE),
                 asking(),
@@ -144,17 +176,17 @@ CASES = {
         RECALLED,
         REFUSED,
     ),
-    "the address is disabled, and its holder has yet to ask": (
-        snapshot(standing_by(1, ballot=WHOLE), asking()),
+    "resource is disabled, and the holder has not requested the vote yet": (
+        snapshot(standing_by(1, ballot=CONNECTED), asking()),
         None,
         None,
     ),
-    "the holder has left in a pause": (
+    "holder's instance stopped during a pause": (
         replace(snapshot(going("stopped", holding()), asking()), paused_until_ms=NOW + 1),
         None,
         KEPT,
     ),
-    "a new table knows only where the address is": (
+    "new table knows only the IP's interface": (
         snapshot(
             holding(ballot=ALONE),
             asking(),
@@ -163,23 +195,23 @@ CASES = {
         REFUSED,
         LENT,
     ),
-    "EC2 stops a winner that still asks": (
-        with_n1(snapshot(going("stopping", holding(ballot=ALONE)), asking())),
+    "EC2 is stopping a winner that still requests the vote": (
+        with_n1_vote(snapshot(going("stopping", holding(ballot=ALONE)), asking())),
         REFUSED,
         KEPT,
     ),
-    "the service has moved on, and its address has yet to": (
+    "service has moved to n2, but the IP has not": (
         snapshot(standing_by(1, ballot=ALONE), claiming(state="started", ballot=ALONE)),
         REFUSED,
         LENT,
     ),
-    "the holder is silent, but n2 is in standby": (
-        snapshot(dead(ballot=WHOLE), asking(pacemaker_state="standby")),
+    "holder is silent, but n2 is in standby mode": (
+        snapshot(dead(ballot=CONNECTED), asking(pacemaker_state="standby")),
         None,
         None,
     ),
-    "a winner that may not run the service yields to the holder": (
-        with_n1(
+    "banned winner yields to the holder": (
+        with_n1_vote(
             snapshot(
                 standing_by(
                     1,
@@ -195,12 +227,12 @@ CASES = {
         RECALLED,
         REFUSED,
     ),
-    "a holder that is kept from the service on purpose does not": (
-        with_n1(
+    "holder whose resource is disabled keeps the vote": (
+        with_n1_vote(
             snapshot(
                 standing_by(
                     1,
-                    **GAVE_UP
+                    **SERVICE_FAILED
                     | {"reason": "eip is disabled", "reason_code": ReasonCode.RESOURCE_DISABLED},
                 ),
                 asking(),
@@ -209,29 +241,33 @@ CASES = {
         LENT,
         REFUSED,
     ),
-    "a slow winner, which could not hand the service on": (
-        with_n1(snapshot(standing_by(1, **GAVE_UP | {"could_run": True}), asking())),
+    "slow winner that can still run the service keeps the vote": (
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED | {"could_run": True}), asking())),
         LENT,
         REFUSED,
     ),
-    "a new disk has begun the rings anew": (
+    "ring numbers restarted on a new disk": (
         replace(
             snapshot(holding(ballot=Ballot(4, 0)), asking()), votes={N1: Vote(LENT, 4, 0, NOW)}
         ),
         LENT,
         REFUSED,
     ),
-    "or by force for another address": (
+    "kept vote ends with a forced request for another IP": (
         replace(
-            with_n1(snapshot(dead(silent_ms=30_000, ballot=KEEPS), asking())),
-            addresses={"eip": address(), "other": replace(FORCED, resource="other")},
+            with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking())),
+            addresses={"eip": address(), "other": replace(WITH_FORCED_REQUEST, resource="other")},
         ),
         None,
         KEPT,
     ),
-    "it only restarts": (with_n1(snapshot(standing_by(1, ballot=ALONE), asking())), LENT, REFUSED),
-    "it gave the vote back": (
-        with_n1(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), asking()), RECALLED),
+    "winner is only restarting the service": (
+        with_n1_vote(snapshot(standing_by(1, ballot=ALONE), asking())),
+        LENT,
+        REFUSED,
+    ),
+    "n1 returned the recalled vote": (
+        with_n1_vote(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), asking()), RECALLED),
         REFUSED,
         LENT,
     ),
@@ -239,42 +275,44 @@ CASES = {
 
 
 @pytest.mark.parametrize(("cluster", "n1", "n2"), CASES.values(), ids=CASES)
-def test_what_each_node_is_told(cluster: ClusterState, n1: str | None, n2: str | None) -> None:
-    changed = decide_vote(cluster, POLICY, NOW)
-    told = changed.votes if changed else cluster.votes
-    assert [told[i].state if i in told else None for i in (N1, N2)] == [n1, n2]
-    assert decide_vote(replace(cluster, votes=told), POLICY, NOW) is None, (
-        "asked again, it writes nothing"
+def test_each_node_gets_the_expected_vote_and_the_decision_is_stable(
+    cluster: ClusterState, n1: str | None, n2: str | None
+) -> None:
+    decision = decide_vote(cluster, POLICY, NOW)
+    votes = decision.votes if decision else cluster.votes
+    assert [votes[i].state if i in votes else None for i in (N1, N2)] == [n1, n2]
+    assert decide_vote(replace(cluster, votes=votes), POLICY, NOW) is None, (
+        "a repeated decision must not write anything"
     )
 
 
-def test_the_history_names_the_rule_that_would_move_the_address() -> None:
-    changed = decide_vote(SILENT, POLICY, NOW)
-    assert changed is not None
-    assert changed.message == (
+def test_vote_message_names_the_rule_that_would_move_the_ip() -> None:
+    decision = decide_vote(SILENT_HOLDER, POLICY, NOW)
+    assert decision is not None
+    assert decision.message == (
         "n2 gets the quorum device's vote: n1 stopped reporting (3.4 s) (rule R070)"
     )
 
 
-def test_no_address_goes_to_a_node_while_the_other_has_the_vote() -> None:
+def test_ip_is_not_granted_while_another_node_has_the_vote() -> None:
     cluster = snapshot(dead(ballot=ALONE), claiming(ballot=ALONE))
     assert isinstance(decided(cluster), Grant)
-    assert not isinstance(decided(with_n1(cluster)), Grant)
+    assert not isinstance(decided(with_n1_vote(cluster)), Grant)
 
 
-def test_with_an_address_on_each_node_the_same_one_wins_whoever_asks_first() -> None:
+def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() -> None:
     addresses = {"eip": address(), "other": address(resource="other", holder=N2)}
-    first = replace(snapshot(holding(ballot=WHOLE), asking()), addresses=addresses)
-    assert decide_vote(first, POLICY, NOW) is None
-    both = decide_vote(
+    only_n2_asks = replace(snapshot(holding(ballot=CONNECTED), asking()), addresses=addresses)
+    assert decide_vote(only_n2_asks, POLICY, NOW) is None
+    decision = decide_vote(
         replace(snapshot(holding(ballot=ALONE), asking()), addresses=addresses), POLICY, NOW
     )
-    assert both is not None
-    assert both.votes[N1].state == LENT
+    assert decision is not None
+    assert decision.votes[N1].state == LENT
 
 
-def test_a_lapsed_vote_is_given_away_only_if_its_node_has_still_said_nothing() -> None:
-    lapsed = snapshot(dead(silent_ms=30_000, ballot=ALONE), asking(), at=address(holder=N2))
-    changed = decide_vote(with_n1(lapsed), POLICY, NOW)
-    assert changed is not None
-    assert ReportVersion(N1, 1, 101) in changed.read_set
+def test_reassigning_an_expired_vote_is_conditional_on_its_nodes_last_report() -> None:
+    expired = snapshot(dead(silent_ms=30_000, ballot=ALONE), asking(), at=address(holder=N2))
+    decision = decide_vote(with_n1_vote(expired), POLICY, NOW)
+    assert decision is not None
+    assert ReportVersion(N1, 1, 101) in decision.read_set

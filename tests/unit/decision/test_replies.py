@@ -1,4 +1,4 @@
-"""What a node is told that asks for an address, and for how long."""
+"""The reply that a node gets when it claims a floating IP, and how long a refusal lasts."""
 
 from __future__ import annotations
 
@@ -24,40 +24,41 @@ from support.builders import (
 MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NOW + 1_000}
 
 
-def told(cluster: ClusterState) -> str | None:
-    """The reason of n2's answer."""
+def get_reply_reason(cluster: ClusterState) -> str | None:
+    """Return the reason in the reply to n2, or None if there is no reply."""
     decision = decided(cluster)
     assert isinstance(decision, Keep | Update), decision
-    answers = (decision if isinstance(decision, Update) else cluster.addresses["eip"]).replies
-    return answers[N2].reason if N2 in answers else None
+    replies = (decision if isinstance(decision, Update) else cluster.addresses["eip"]).replies
+    return replies[N2].reason if N2 in replies else None
 
 
 def banned(**changes: Any) -> Node:
+    """Return n2 after a refused start: its claim is still open, but its resource is stopped."""
     return claiming(state="stopped", awaiting=(), claim=90, ago_ms=0, **changes)
 
 
-def was(reason: str, ago_ms: int = 1_000) -> dict[str, Reply]:
+def previous_reply(reason: str, ago_ms: int = 1_000) -> dict[str, Reply]:
     return {N2: Reply(reason, 1, 90, NOW - ago_ms)}
 
 
-def test_a_start_is_refused_only_once_the_holder_has_answered_since_it_began() -> None:
-    assert told(snapshot(holding(ago_ms=700), claiming(claim=90))) == "asked"
-    assert told(snapshot(holding(ago_ms=500), claiming(claim=90))) == "split"
+def test_start_is_refused_only_after_holder_has_reported_since_the_start_began() -> None:
+    assert get_reply_reason(snapshot(holding(ago_ms=700), claiming(claim=90))) == "asked"
+    assert get_reply_reason(snapshot(holding(ago_ms=500), claiming(claim=90))) == "split"
 
 
-def test_the_quorate_side_gives_the_holder_time_to_learn_that_it_has_no_quorum() -> None:
+def test_quorate_claimant_is_not_refused_until_holder_had_time_to_notice_quorum_loss() -> None:
     for for_ms, reason in ((1_500, "asked"), (1_501, "split")):
-        start = claiming(claim=90, for_ms=for_ms, quorum_mode="majority")
-        assert told(snapshot(holding(), start)) == reason
+        claimant = claiming(claim=90, for_ms=for_ms, quorum_mode="majority")
+        assert get_reply_reason(snapshot(holding(), claimant)) == reason
 
 
-def test_an_answer_is_written_again_only_for_a_new_start_and_makes_no_history_then() -> None:
-    at = address(replies=was("split"))
+def test_reply_is_rewritten_only_for_a_new_claim_and_adds_no_history_entry() -> None:
+    at = address(replies=previous_reply("split"))
     assert isinstance(decided(snapshot(holding(), claiming(claim=90), at=at)), Keep)
-    again = decided(snapshot(holding(), claiming(claim=91), at=at))
-    assert isinstance(again, Update)
-    assert again.is_quiet
-    assert again.replies[N2].is_for_claim((1, 91))
+    decision = decided(snapshot(holding(), claiming(claim=91), at=at))
+    assert isinstance(decision, Update)
+    assert decision.is_quiet
+    assert decision.replies[N2].is_for_claim((1, 91))
 
 
 @pytest.mark.parametrize(
@@ -74,39 +75,57 @@ def test_an_answer_is_written_again_only_for_a_new_start_and_makes_no_history_th
         (going("stopping", holding()), "free"),
     ],
 )
-def test_a_refusal_lasts_as_long_as_the_holder_serves(holder: Node, reason: str) -> None:
-    assert told(snapshot(holder, banned(), at=address(replies=was("split")))) == reason
+def test_refusal_lasts_as_long_as_the_holder_is_serving(holder: Node, reason: str) -> None:
+    assert (
+        get_reply_reason(snapshot(holder, banned(), at=address(replies=previous_reply("split"))))
+        == reason
+    )
 
 
-def test_a_refusal_ends_when_the_nodes_join_or_only_the_refused_one_has_quorum() -> None:
-    at = address(replies=was("split"))
-    assert told(snapshot(holding(), banned(lost=()), at=at)) == "free"
-    assert told(snapshot(holding(quorate=False), banned(quorum_mode="majority"), at=at)) == "free"
+def test_refusal_ends_when_partition_heals_or_only_the_refused_node_has_quorum() -> None:
+    at = address(replies=previous_reply("split"))
+    assert get_reply_reason(snapshot(holding(), banned(lost=()), at=at)) == "free"
+    assert (
+        get_reply_reason(snapshot(holding(quorate=False), banned(quorum_mode="majority"), at=at))
+        == "free"
+    )
 
 
-def test_a_node_that_lost_the_address_stays_banned_behind_a_cut_without_an_alarm() -> None:
-    assert told(snapshot(holding(), banned())) == "partition"
+def test_banned_node_in_a_partition_gets_partition_reply_instead_of_split_brain() -> None:
+    assert get_reply_reason(snapshot(holding(), banned())) == "partition"
 
 
 @pytest.mark.parametrize("node", [claiming(claim=90), banned()], ids=["starts", "is banned"])
-def test_a_tag_and_a_pause_are_named(node: Node) -> None:
-    assert told(snapshot(standing_by(1), replace(node, nofailover=True))) == "tag"
-    assert told(replace(snapshot(standing_by(1), node), paused_until_ms=NOW + 1)) == "paused"
+def test_reply_names_nofailover_tag_or_pause_as_the_reason(node: Node) -> None:
+    assert get_reply_reason(snapshot(standing_by(1), replace(node, nofailover=True))) == "tag"
+    assert (
+        get_reply_reason(replace(snapshot(standing_by(1), node), paused_until_ms=NOW + 1))
+        == "paused"
+    )
 
 
 @pytest.mark.parametrize("reason", ["tag", "place", "paused"])
-def test_a_refusal_ends_as_soon_as_its_reason_is_gone(reason: str) -> None:
-    assert told(snapshot(standing_by(1), banned(), at=address(replies=was(reason)))) == "free"
+def test_refusal_ends_as_soon_as_its_reason_no_longer_applies(reason: str) -> None:
+    assert (
+        get_reply_reason(
+            snapshot(standing_by(1), banned(), at=address(replies=previous_reply(reason)))
+        )
+        == "free"
+    )
 
 
-def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good() -> None:
-    def without(node: Node, **changes: Any) -> str | None:
-        return told(snapshot(standing_by(1), node, at=address(private_ip_index=1, **changes)))
+def test_missing_private_ip_causes_a_temporary_refusal_after_a_grace_period() -> None:
+    def get_reason_without_private_ip(node: Node, **changes: Any) -> str | None:
+        return get_reply_reason(
+            snapshot(standing_by(1), node, at=address(private_ip_index=1, **changes))
+        )
 
-    assert without(claiming(claim=90)) is None
-    assert without(claiming(claim=90, for_ms=12_000)) == "place"
-    assert without(banned(), replies=was("place")) == "place"
-    assert without(banned(), replies=was("place", 20_000)) == "free"
+    assert get_reason_without_private_ip(claiming(claim=90)) is None
+    assert get_reason_without_private_ip(claiming(claim=90, for_ms=12_000)) == "place"
+    assert get_reason_without_private_ip(banned(), replies=previous_reply("place")) == "place"
+    assert (
+        get_reason_without_private_ip(banned(), replies=previous_reply("place", 20_000)) == "free"
+    )
 
 
 @pytest.mark.parametrize(
@@ -121,17 +140,24 @@ def test_a_missing_private_address_has_time_to_float_in_and_bans_nobody_for_good
         ({"denied_term": 7, "replies": {N1: Reply("ec2")}}, "early"),
     ],
 )
-def test_a_start_whose_address_ec2_has_not_moved(changes: dict[str, Any], reason: str) -> None:
+def test_reply_during_an_unfinished_move_depends_on_delay_policy_and_ec2_error(
+    changes: dict[str, Any], reason: str
+) -> None:
     at = address(**MOVING, **changes)
-    assert told(snapshot(standing_by(1), claiming(claim=90), at=at)) == reason
+    assert get_reply_reason(snapshot(standing_by(1), claiming(claim=90), at=at)) == reason
 
 
 @pytest.mark.parametrize("other", [standing_by(1, could_run=False), standing_by(1, ago_ms=30_000)])
-def test_ec2s_no_fails_no_start_where_no_other_node_could_serve(other: Node) -> None:
+def test_ec2_denial_does_not_fail_the_start_if_no_other_node_could_serve(other: Node) -> None:
     at = address(**MOVING, denied_term=7)
-    assert told(snapshot(other, claiming(claim=90), at=at)) == "early"
+    assert get_reply_reason(snapshot(other, claiming(claim=90), at=at)) == "early"
 
 
 @pytest.mark.parametrize("holder", [holding(), standing_by(1, for_ms=0)], ids=["runs", "is idle"])
-def test_a_holder_in_sight_ends_a_refusal_though_a_third_node_is_dead(holder: Node) -> None:
-    assert told(snapshot(holder, banned(lost=("n3",)), at=address(replies=was("split")))) == "free"
+def test_refusal_ends_when_holder_is_reachable_even_if_a_third_node_is_dead(holder: Node) -> None:
+    assert (
+        get_reply_reason(
+            snapshot(holder, banned(lost=("n3",)), at=address(replies=previous_reply("split")))
+        )
+        == "free"
+    )

@@ -1,4 +1,4 @@
-"""What a decision makes of an address, and the steps that must never be committed."""
+"""How a decision changes an address, and which changes must never be committed."""
 
 from __future__ import annotations
 
@@ -18,41 +18,43 @@ from support.builders import (
     snapshot,
 )
 
-SEEN = (ReportVersion(N2, 1, 102),)
+READ_SET = (ReportVersion(N2, 1, 102),)
 
 
 def grant(rule: str = "R070", holder: str = N2) -> Grant:
-    return Grant(rule, "a sentence", SEEN, holder)
+    return Grant(rule, "a sentence", READ_SET, holder)
 
 
-def test_a_grant_raises_the_term_by_one_and_moves_until_its_deadline() -> None:
+def test_grant_increments_the_term_and_starts_a_move_with_a_deadline() -> None:
     after = apply_change(address(), grant(), POLICY, NOW)
     assert (after.term, after.holder, after.phase) == (8, N2, Phase.MOVING)
     assert after.deadline_ms == NOW + POLICY.move_timeout_ms
 
 
-def test_a_grant_remembers_where_ec2_has_the_address() -> None:
+def test_grant_keeps_the_previous_association_id() -> None:
     after = apply_change(address(), grant(), POLICY, NOW)
     assert after.association_id == address().association_id
 
 
-def test_a_grant_ends_the_challenge() -> None:
+def test_grant_clears_the_split_brain_claimant() -> None:
     contested = address(replies=refused(N2, NOW - 1))
     assert apply_change(contested, grant(), POLICY, NOW).split_brain_claimant is None
 
 
-def test_a_note_moves_nothing() -> None:
+def test_update_changes_only_the_replies() -> None:
     refusal = refused(N2, NOW)
-    after = apply_change(address(), Update("R072", "a sentence", SEEN, refusal, None), POLICY, NOW)
+    after = apply_change(
+        address(), Update("R072", "a sentence", READ_SET, refusal, None), POLICY, NOW
+    )
     assert after == address(replies=refusal)
 
 
-def test_a_grant_without_evidence_is_never_committed() -> None:
+def test_grant_with_an_empty_read_set_violates_an_invariant() -> None:
     with pytest.raises(InvariantViolatedError, match="I3"):
         apply_change(address(), Grant("R070", "a sentence", (), N2), POLICY, NOW)
 
 
-def test_settling_writes_where_ec2_has_it() -> None:
+def test_confirming_a_move_records_the_new_association_and_interface() -> None:
     moving = apply_change(address(), grant(), POLICY, NOW)
     settled = confirm_move(moving, "eipassoc-8", "eni-2", NOW + 40)
     assert settled.phase is Phase.SETTLED
@@ -60,17 +62,19 @@ def test_settling_writes_where_ec2_has_it() -> None:
     assert settled.term == 8
 
 
-def test_a_grant_rests_on_the_holder_and_on_every_claimant() -> None:
+def test_read_set_of_a_grant_includes_the_holder_and_the_claimant() -> None:
     decision = decided(snapshot(dead(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
-    assert {seen.instance_id for seen in decision.read_set} == {N1, N2}
+    assert {version.instance_id for version in decision.read_set} == {N1, N2}
 
 
 @pytest.mark.parametrize(
     ("change", "minutes", "count"),
     [(grant(), 59, 6), (grant(), 60, 1), (grant("R020"), 1, 0), (grant("R080", N1), 1, 0)],
-    ids=["soon", "after an hour", "an order", "drift"],
+    ids=["within an hour", "after an hour", "failover request", "drift"],
 )
-def test_failovers_in_a_row_are_counted(change: Grant, minutes: int, count: int) -> None:
+def test_consecutive_failover_count_increases_only_for_automatic_failover_within_an_hour(
+    change: Grant, minutes: int, count: int
+) -> None:
     before = address(consecutive_failovers=5, granted_at_ms=NOW - 60_000 * minutes)
     assert apply_change(before, change, POLICY, NOW).consecutive_failovers == count

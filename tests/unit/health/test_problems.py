@@ -1,4 +1,4 @@
-"""The list of problems: the first one is the fact that matters, and it is true."""
+"""A cluster's list of problems is accurate, and its first entry is the most important problem."""
 
 from __future__ import annotations
 
@@ -64,102 +64,111 @@ DISABLED: dict[str, Any] = {
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PAUSED = {"paused_until_ms": NOW + 60_000}
-ORDER = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
+PENDING_REQUEST = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
 FORCE, DOCTOR = "failover web --to n2 --force", "doctor web"
 
 
 def n1(**changes: Any) -> Node:
+    """Return the active node, which runs the resource and has the floating IP."""
     return standing_by(1, **{"state": "started", "public_ips": (PUBLIC_IP,), **changes})
 
 
 def n2(number: int = 2, **changes: Any) -> Node:
+    """Return a standby node whose scheduler names n2 as the next node."""
     return standing_by(number, **{"public_ips": (), "next_node": "n2", **changes})
 
 
 def of(
     *nodes: Node, at: Any = None, ec2: Any = None, tags: Any = (), **changes: Any
 ) -> ClusterHealth:
-    where = address(**{"changed_at_ms": NOW - 600_000, **(at or {})})
-    state = replace(snapshot(*(nodes or (n1(), n2())), at=where), **changes)
+    """Return the health of a cluster of these nodes, or of a healthy two-node cluster.
+
+    `at` overrides fields of the address, `ec2` of the EC2 findings, and `changes` of the cluster's
+    state. `tags` lists tag errors.
+    """
+    floating_ip = address(**{"changed_at_ms": NOW - 600_000, **(at or {})})
+    state = replace(snapshot(*(nodes or (n1(), n2())), at=floating_ip), **changes)
     return JUDGE.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
 
 
 def causes(cluster: ClusterHealth) -> list[str]:
+    """Return the keys of the problems that are not a consequence of another problem."""
     return [each.key.removeprefix("web/") for each in cluster.problems if not each.cause]
 
 
 DOWN = {
-    "the holder is dead, the standby banned": (
+    # Each case is a cluster, the expected command, and text that the details must contain.
+    "holder dead, standby node banned": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
         "n1 stopped reporting 35 s ago. n2 cannot run eip: Pacemaker reports “constraint cli-ban",
     ),
-    "it failed on both": (
+    "resource failed on both nodes": (
         of(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
         "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",
     ),
-    "a part failed on both": (of(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
-    "it failed, and the standby is dead": (
+    "partial failure": (of(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
+    "resource failed, standby node dead": (
         of(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
     ),
-    "both are in standby": (
+    "both nodes in standby mode": (
         of(n1(state="stopped", pacemaker_state="standby"), n2(pacemaker_state="standby")), FORCE,
         "n1 is in standby mode. n2 is in standby mode.",
     ),
-    "it is disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
-    "the survivor cannot fence": (
+    "IP disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
+    "surviving node cannot fence": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
         DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
     ),
-    "the holder died in a pause": (
+    "holder stopped during a pause": (
         of(going("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
         ("n1 is stopped according to EC2. "
          "n2 cannot get the floating IP because the cluster is paused."),
     ),
-    "it was moved by hand in a pause": (
+    "IP moved manually during a pause": (
         of(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
     ),
-    "a route leads elsewhere": (
+    "route points to another interface": (
         of(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
     ),
-    "EC2 does not move it": (
+    "EC2 has not moved the IP": (
         of(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
     ),
-    "it is nowhere": (
+    "IP not assigned": (
         of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
         "failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
     ),
-    "one standby is kept out, the other is fit": (
+    "one node in standby mode, another available": (
         of(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
         "failover web --to n3 --force", "n2 is in standby mode.",
     ),
-    "the only standby is tagged nofailover": (
+    "only standby node tagged nofailover": (
         of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
-    "a silent node keeps the third vote": (
+    "silent node keeps the quorum device's vote": (
         of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)), n2(**LOST_N1, next_node=""),
            votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
     ),
-    "it starts": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
+    "resource starting": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
 
 
 @pytest.mark.parametrize("name", DOWN)
-def test_down_is_the_first_word_and_the_command_fits_the_reason(name: str) -> None:
-    cluster, command, why = DOWN[name]
+def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str) -> None:
+    cluster, command, expected_text = DOWN[name]
     first = cluster.problems[0]
     assert first.message == "DOWN: no node is serving web (203.0.113.10)."
-    assert why in first.details
+    assert expected_text in first.details
     assert first.command == f"eip-arbiter {command}"
     assert set(causes(cluster)) <= {"eip/down", "pause"}
     assert cluster.addresses[0].failover == "no"
 
 
 @pytest.mark.parametrize(
-    "away", [{}, {"ballot": Ballot()}, {"ballot": Ballot(8, 8), "ago_ms": 35_000}], ids=str
+    "changes", [{}, {"ballot": Ballot()}, {"ballot": Ballot(8, 8), "ago_ms": 35_000}], ids=str
 )
-def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any) -> None:
-    cluster = of(n1(ballot=Ballot(8, 8)), n2(**away))
+def test_old_broken_or_dead_agent_causes_one_quorum_device_warning(changes: Any) -> None:
+    cluster = of(n1(ballot=Ballot(8, 8)), n2(**changes))
     assert causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (
         "web is at risk: quorum device unavailable on n2. Do not stop either node. "
@@ -167,61 +176,63 @@ def test_an_old_broken_or_dead_agent_is_one_warning_not_to_stop_a_node(away: Any
     )
 
 
-def test_the_vote_is_not_missed_where_it_is_there_or_a_node_is_gone_already() -> None:
+def test_no_quorum_device_warning_if_the_device_works_or_a_node_is_already_lost() -> None:
     assert not of(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8))).problems
     assert causes(of(n1(ballot=Ballot(12, 8), **LOST_N2), n2(ago_ms=35_000))) == [f"{N2}/node"]
 
 
-def test_nodes_that_are_all_silent_may_only_be_cut_off() -> None:
+def test_outage_is_unconfirmed_when_no_node_is_reporting() -> None:
+    """The nodes may still be serving, and only be unable to reach AWS."""
     cluster = of(n1(ago_ms=35_000), n2(ago_ms=35_000))
     assert causes(cluster) == ["eip/down"]
     assert cluster.message.startswith("DOWN (unconfirmed): no node in web ")
 
 
-THREE: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
-ALONE: dict[str, Any] = {**THREE, "members": ("n3",), "quorate": False, "next_node": ""}
-UNASKED: dict[str, Any] = {"could_run": None, "next_node": None}
+THREE_NODES: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
+PARTITIONED: dict[str, Any] = {**THREE_NODES, "members": ("n3",), "quorate": False, "next_node": ""}
+NO_SCHEDULER_RESULT: dict[str, Any] = {"could_run": None, "next_node": None}
 NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
 SERVED = {
-    # The cluster, its one cause, that one's severity, whether a failover would work, and why.
-    "a silent standby": (of(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
-    "a lost standby": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact"),
-    "a stopping standby": (
+    # Each case is a cluster, the key and the severity of its only root cause, whether a failover
+    # would work, and text that the message must contain.
+    "silent standby node": (of(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
+    "standby node lost": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact"),
+    "stopping standby node": (
         of(n1(), going("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
     ),
-    "a standby that never spoke": (of(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
-    "a sick standby": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
-    "a failed standby": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),
-    "a banned standby": (of(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
-    "a standby that EC2 refuses": (
+    "standby node never reported": (of(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
+    "unhealthy n2": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
+    "failed standby node": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),
+    "banned standby node": (of(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
+    "EC2 denies the dry run for the standby node": (
         of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
     ),
-    "a standby without the private address": (
+    "standby node without the private IP": (
         of(at={"private_ip_index": 1}), NODE_2, "warning", "no", "has no private address number 1",
     ),
-    "a standby with an Elastic IP": (
+    "standby node with its own Elastic IP": (
         of(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
         NODE_2, "warning", "no", "would lose its own Elastic IP 198.51.100.7",
     ),
-    "a silent holder in its peer's sight": (
+    "silent holder that its peer can reach": (
         of(n1(ago_ms=60_000), n2()), NODE_1, "warning", "yes", "n1 stopped reporting 60 s ago",
     ),
-    "a blind holder": (
+    "holder cannot read Pacemaker": (
         of(n1(state="unknown", pacemaker_state="unknown"), n2()),
         NODE_1, "warning", "yes", "cannot read Pacemaker",
     ),
-    "a holder that does not watch it": (
+    "holder does not report the resource": (
         of(n1(resources={}), n2()), NODE_1, "warning", "yes", "does not report the state of eip",
     ),
-    "a holder that is being moved off": (
+    "banned holder": (
         of(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
     ),
-    "a split-brain": (
+    "split-brain": (
         of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
         "split-brain", "warning", "no",
         "split-brain, n2 cannot reach n1. n1 keeps the floating IP.",
     ),
-    "two copies": (
+    "active on multiple nodes": (
         of(n1(), holding(2, public_ips=())), "eip/multiple-active", "warning", "no", "same time",
     ),
     "maintenance": (
@@ -229,62 +240,65 @@ SERVED = {
         "maintenance", "warning", "no", "will not fail over",
     ),
     "no other node": (of(n1()), "eip/failover", "warning", "no", "has no other node"),
-    "no quorum to spare": (
+    "no quorum after a failover": (
         of(n1(), n2(**NO_QUORUM)), "eip/failover", "warning", "no", "quorum",
     ),
-    "a remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
-    "no word of the scheduler": (
-        of(n1(), n2(**UNASKED, **CIB_DENIED)), "eip/failover", "warning", "unknown", "“denied”",
+    "remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
+    "scheduler unavailable": (
+        of(n1(), n2(**NO_SCHEDULER_RESULT, **CIB_DENIED)), "eip/failover", "warning",
+        "unknown", "“denied”",
     ),
-    "on the holder": (of(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
-    "twins": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both"),
-    "a lost tag": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its"),
-    "a move that the node sees and EC2 does not confirm": (
+    "n1 is next": (of(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
+    "same name": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both"),
+    "tag removed": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its"),
+    "move visible on the node but not confirmed by EC2": (
         of(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
     ),
-    "a second address with the same tag": (of(tags=("a and b",)), "tags", "info", "yes", "A and b"),
-    "a pause": (of(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
-    "a reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused"),
-    "an order that waits": (
-        of(n1(**BANNED), n2(**UNASKED), at=ORDER),
+    "second IP with the same tag": (of(tags=("a and b",)), "tags", "info", "yes", "A and b"),
+    "pause": (of(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
+    "reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused"),
+    "pending failover request": (
+        of(n1(**BANNED), n2(**NO_SCHEDULER_RESULT), at=PENDING_REQUEST),
         "eip/failover-pending", "info", "unknown", "has not seen",
     ),
     "no metadata": (
         of(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its instance metadata",
     ),
-    "a copy": (
+    "unverified instance": (
         of(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
         f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
     ),
-    "one of two standbys is sick": (
+    "one of two standby nodes unhealthy": (
         of(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
     ),
-    "one of two standbys is dead": (
+    "one of two standby nodes dead": (
         of(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
     ),
-    "the quorum needs the dead standby": (
+    "quorum needs the dead standby node": (
         of(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
     ),
-    "Pacemaker would choose the sick standby": (
+    "Pacemaker would choose the unhealthy standby node": (
         of(n1(), n2(next_node="n3"), n2(3, next_node="n3", failing=("x",))),
         NODE_3, "warning", "no", "n3 is unhealthy",
     ),
-    "the only standby that may serve is dead": (
+    "only eligible standby node dead": (
         of(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
     ),
-    "one of three is cut off": (
-        of(n1(**THREE), n2(**THREE, next_node=""), n2(3, **ALONE)),
+    "one of three nodes partitioned": (
+        of(n1(**THREE_NODES), n2(**THREE_NODES, next_node=""), n2(3, **PARTITIONED)),
         NODE_3, "warning", "no", "n3 cannot reach n1 and has no quorum",
     ),
 }  # fmt: skip
 
 
 @pytest.mark.parametrize("name", SERVED)
-def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str) -> None:
-    cluster, key, severity, failover, why = SERVED[name]
+def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_serving(
+    name: str,
+) -> None:
+    cluster, key, severity, failover, expected_text = SERVED[name]
     assert causes(cluster) == [key]
     assert (cluster.problems[0].severity, cluster.addresses[0].failover) == (severity, failover)
-    assert why in cluster.message
+    assert expected_text in cluster.message
 
 
 @pytest.mark.parametrize(
@@ -298,14 +312,24 @@ def test_one_trouble_is_one_problem_and_nothing_that_may_serve_is_down(name: str
         of(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
         of(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
     ],
-    ids=["calm", "just fresh", "resumed", "kept out", "passed over", "just moved", "a liar"],
+    ids=[
+        "steady state",
+        "report barely fresh",
+        "pause expired",
+        "third node banned",
+        "third node tagged nofailover",
+        "recent move",
+        "false drift report",
+    ],
 )
-def test_what_is_no_problem(cluster: ClusterHealth) -> None:
+def test_harmless_condition_is_reported_as_ok(cluster: ClusterHealth) -> None:
     assert cluster.message == "web is ok: the service is running on n1, and a failover would work."
 
 
-def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> None:
-    assert [each.kind for each in SERVED["an order that waits"][0].problems] == ["failover-pending"]
+def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() -> None:
+    assert [each.kind for each in SERVED["pending failover request"][0].problems] == [
+        "failover-pending"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -326,63 +350,80 @@ def test_the_constraint_of_an_order_is_no_problem_not_even_a_consequence() -> No
         of(n1(state="starting", ago_ms=90_000), n2()),
         of(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
     ],
-    ids=["asked", "deleted", "a migration", "in use elsewhere", "an old start", "all by hand"],
+    ids=[
+        "open challenge",
+        "resource deleted",
+        "migration",
+        "IP in use elsewhere",
+        "stale start",
+        "service and IP moved manually",
+    ],
 )
-def test_what_is_not_known_to_be_down_is_not_called_so(cluster: ClusterHealth) -> None:
+def test_cluster_is_not_critical_unless_it_is_known_to_be_down(cluster: ClusterHealth) -> None:
     assert cluster.severity in ("warning", "info")
 
 
 @pytest.mark.parametrize(("group", "keys"), [("g", ["db/down"]), ("", ["db/down", "eip/down"])])
-def test_a_group_is_down_once_and_independent_addresses_each(group: str, keys: list[str]) -> None:
+def test_outage_is_listed_once_per_group_and_once_per_independent_ip(
+    group: str, keys: list[str]
+) -> None:
     states = dict.fromkeys(("eip", "db"), ResourceState("failed", 60_000, group=group))
-    both = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = of(n1(resources=states), n2(resources=states), addresses=both)
+    addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
+    cluster = of(n1(resources=states), n2(resources=states), addresses=addresses)
     assert causes(cluster) == keys
     assert "--to n2 --resource db --force" in cluster.problems[0].command
 
 
-def test_a_spare_that_has_long_been_dead_is_no_excuse_for_a_ban() -> None:
+def test_long_dead_third_node_does_not_hide_a_banned_standby_node() -> None:
     assert causes(of(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
 
 
-def test_the_outage_of_one_address_hides_no_dead_standby_of_another() -> None:
+def test_outage_of_one_ip_does_not_hide_the_dead_standby_node_of_another() -> None:
     states = {"eip": ResourceState("started", 60_000), "db": ResourceState("failed", 60_000)}
-    both = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = of(n1(resources=states), n2(ago_ms=60_000), addresses=both)
+    addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
+    cluster = of(n1(resources=states), n2(ago_ms=60_000), addresses=addresses)
     assert causes(cluster) == ["db/down", NODE_2]
 
 
-def named(name: str, cluster: ClusterHealth) -> ClusterRecord:
+def build_record(name: str, cluster: ClusterHealth) -> ClusterRecord:
     assert isinstance(cluster.state, ClusterState)
     return ClusterRecord(name, replace(cluster.state, cluster_id=name))
 
 
-def test_the_worst_cluster_is_first_and_one_that_is_being_patched_is_not() -> None:
-    nonsense = ClusterRecord("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
-    reads = (
-        named("a-well", of()),
-        named("b-patched", SERVED["a reboot in a pause"][0]),
-        named("c-sick", SERVED["a sick standby"][0]),
-        named("d-down", DOWN["it is disabled"][0]),
-        nonsense,
+def test_fleet_is_sorted_worst_first_and_paused_cluster_ranks_below_real_faults() -> None:
+    corrupt = ClusterRecord("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
+    records = (
+        build_record("a-well", of()),
+        build_record("b-patched", SERVED["reboot in a pause"][0]),
+        build_record("c-sick", SERVED["unhealthy n2"][0]),
+        build_record("d-down", DOWN["IP disabled"][0]),
+        corrupt,
     )
-    fleet = JUDGE.check_fleet(Clusters({read.cluster_id: read for read in reads}))
+    fleet = JUDGE.check_fleet(Clusters({record.cluster_id: record for record in records}))
     assert [c.cluster_id[0] for c in fleet.clusters] == [*"decba"]
     assert fleet.clusters[1].message.startswith("The state of e-odd cannot be read. Reason: Type")
 
 
-def test_where_the_time_is_over_it_says_how_many_were_not_read() -> None:
+def test_fleet_check_counts_unread_clusters_when_it_runs_out_of_time() -> None:
     clock = iter(range(NOW, NOW + 10**6, 1_500))
-    reader = Clusters({f"c{number}": named(f"c{number}", of()) for number in range(9)})
+    reader = Clusters({f"c{number}": build_record(f"c{number}", of()) for number in range(9)})
     fleet = HealthChecker(POLICY, lambda: next(clock)).check_fleet(reader)
     assert 0 < fleet.unread_count == 9 - len(fleet.clusters) < 9
 
 
-PARTS = (*'<>"“”`\\\n\x1b@:/.&;#[]() ', "https", "www", "evil", "com", "!channel", "eip-arbiter")
+UNSAFE_FRAGMENTS = (
+    *'<>"“”`\\\n\x1b@:/.&;#[]() ',
+    "https",
+    "www",
+    "evil",
+    "com",
+    "!channel",
+    "eip-arbiter",
+)
 
 
-@given(st.lists(st.sampled_from(PARTS)).map("".join))
-def test_quoted_text_is_no_link_no_mention_no_command_and_cannot_leave_its_quotes(
+@given(st.lists(st.sampled_from(UNSAFE_FRAGMENTS)).map("".join))
+def test_quoted_text_cannot_form_a_link_mention_or_command_or_escape_its_quotes(
     text: str,
 ) -> None:
     inner = quote_untrusted(text).removeprefix("“").removesuffix("”")
@@ -391,5 +432,5 @@ def test_quoted_text_is_no_link_no_mention_no_command_and_cannot_leave_its_quote
 
 
 @pytest.mark.parametrize("text", ["/data is full", "[/data] is 99.5 % full", "unit nginx.service"])
-def test_what_a_health_check_says_stays_readable(text: str) -> None:
+def test_ordinary_health_check_output_is_quoted_unchanged(text: str) -> None:
     assert quote_untrusted(text) == f"“{text}”"

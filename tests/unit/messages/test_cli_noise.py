@@ -69,7 +69,7 @@ class FakeStack:
         report = node_report(number, seq=next(self._seq), public_ips=(), **changes)
         self.arbiter.on_report(report, self.now_ms)
 
-    def invoke(self, _verb: str, payload: Mapping[str, Any]) -> Any:
+    def invoke(self, _action: str, payload: Mapping[str, Any]) -> Any:
         handler = ApiHandler(self._dependencies)
         response = json.loads(json.dumps(handler(payload, CONTEXT)))
         self.exchanges.append((payload, strip_text(response)))
@@ -193,10 +193,10 @@ def run_scenario(
         patch.setattr(ControlPlane, "_invoke", stack.invoke)
         patch.setattr(ControlPlane, "description", "eip-arbiter")
         patch.setattr("sys.argv", ["eip-arbiter", *scenario.command.split()])
-        with pytest.raises(SystemExit) as ended:
+        with pytest.raises(SystemExit) as exit_info:
             main()
     output = "".join(capsys.readouterr())
-    assert ended.value.code == scenario.status, output
+    assert exit_info.value.code == scenario.status, output
     assert scenario.prints in output
     assert len(re.findall(r"(?m)^ +\d+ s  ", output)) == scenario.progress_lines, output
     facts = [entry.facts.to_json() for entry in stack.store.history.values()]

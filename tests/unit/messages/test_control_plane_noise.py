@@ -64,8 +64,8 @@ def assert_unchanged(compute: Callable[[], dict[str, Any]], noise: Noise, *recor
     """Assert that noise changes no result, and that it replaced text in these record types."""
     expected = get_baseline(compute)
     with noise.install():
-        found = compute()
-    assert [name for name in expected if found[name] != expected[name]] == []
+        actual = compute()
+    assert [name for name in expected if actual[name] != expected[name]] == []
     assert set(records) <= noise.replaced.keys()
 
 
@@ -96,7 +96,7 @@ def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
 
 
 def compute_request_ends() -> dict[str, Any]:
-    """End a request during a pause, after its grant. Only a failure is followed by a way back."""
+    """End a request during a pause, after its grant. Only a failure is followed by a failback."""
     request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000, previous_holder=N1)
     granted = address(holder=N2, changed_at_ms=NOW - 5_000, request=request)
     targets = {
@@ -112,9 +112,11 @@ def compute_request_ends() -> dict[str, Any]:
     return results
 
 
-def test_way_back_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
-    ways_back = {name: node for name, (node, _) in get_baseline(compute_request_ends).items()}
-    assert ways_back == {"completed": None, "failed": N1}
+def test_failback_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
+    failback_targets = {
+        name: node for name, (node, _) in get_baseline(compute_request_ends).items()
+    }
+    assert failback_targets == {"completed": None, "failed": N1}
     assert_unchanged(compute_request_ends, noise, "RequestEnd", "RequestProgress")
 
 
@@ -144,11 +146,11 @@ def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
 
 def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
     for name, (cluster, *_) in (problem_examples.DOWN | problem_examples.SERVED).items():
-        seen = CheckResult(
+        last_check = CheckResult(
             {each.context.address.resource: each.findings for each in cluster.addresses}
         )
         assert cluster.state is not None
-        yield name, cluster.state, seen
+        yield name, cluster.state, last_check
 
 
 def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
@@ -168,8 +170,8 @@ def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
 
 def compute_problems() -> dict[str, Any]:
     results = {}
-    for name, state, seen in (*list_example_clusters(), *list_reason_clusters()):
-        cluster = JUDGE.check_cluster(rebuild(state), seen)
+    for name, state, last_check in (*list_example_clusters(), *list_reason_clusters()):
+        cluster = JUDGE.check_cluster(rebuild(state), last_check)
         commands = tuple(problem.command for problem in cluster.problems)
         results[name] = commands, strip_text(cluster.problems), strip_text(format_summary(cluster))
     return results
@@ -184,8 +186,8 @@ def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
 def compute_alerts() -> dict[str, Any]:
     """Open the alerts of each example cluster, store them, and switch to each other example."""
     clusters = {
-        name: JUDGE.check_cluster(rebuild(state), seen)
-        for name, state, seen in list_example_clusters()
+        name: JUDGE.check_cluster(rebuild(state), last_check)
+        for name, state, last_check in list_example_clusters()
     }
     results = {}
     for first, before in clusters.items():

@@ -1,4 +1,7 @@
-"""What people are told of the pure list, minute by minute. `DAYS=7` plays a week."""
+"""Which alerts the reconciler sends as a cluster's problems change from minute to minute.
+
+Set `DAYS=7` to simulate a week in the randomized test.
+"""
 
 from __future__ import annotations
 
@@ -18,213 +21,228 @@ from support.random_problems import IN_A_PAUSE, KINDS, Said, by_minute, drawn, w
 DOWN, NODE = "web/eip/down", f"web/{N2}/node"
 
 
-class Told:
-    """One cluster, looked at each minute."""
+class MonitoredCluster:
+    """A cluster that is checked once per simulated minute, and the notifications that result."""
 
     def __init__(self, name: str = "web") -> None:
-        self.name, self.minute, self.seen = name, 0, CheckResult()
-        self.nodes, self.news = dict[int, Node](), list[tuple[int, Notification]]()
-        self.look()
+        self.name, self.minute, self.last_check = name, 0, CheckResult()
+        self.nodes, self.notifications = dict[int, Node](), list[tuple[int, Notification]]()
+        self.check()
 
-    def look(self, first: Said = {}, second: Said = {}, **changes: Any) -> None:  # noqa: B006
+    def check(self, first: Said = {}, second: Said = {}, **changes: Any) -> None:  # noqa: B006
+        """Run one check with these changes to the reports of n1 and n2. None sends no report."""
         now_ms = NOW + 60_000 * self.minute
-        for number, said in ((1, first), (2, second)):
-            if said is not None:
-                self.nodes[number] = _node(number, dict(said), now_ms)
+        for number, overrides in ((1, first), (2, second)):
+            if overrides is not None:
+                self.nodes[number] = _build_node(number, dict(overrides), now_ms)
         state = replace(snapshot(*self.nodes.values()), cluster_id=self.name, **changes)
-        cluster = HealthChecker(POLICY, lambda: now_ms).check_cluster(state, self.seen)
-        episodes, news = update_alerts(cluster, self.seen, now_ms)
-        self.seen = replace(self.seen, alerts=episodes)
-        self.news += [(self.minute, each) for each in news]
+        cluster = HealthChecker(POLICY, lambda: now_ms).check_cluster(state, self.last_check)
+        alerts, notifications = update_alerts(cluster, self.last_check, now_ms)
+        self.last_check = replace(self.last_check, alerts=alerts)
+        self.notifications += [(self.minute, each) for each in notifications]
         self.minute += 1
 
-    def lasts(self, minutes: int, kind: str = "", **changes: Any) -> None:
+    def run_for(self, minutes: int, kind: str = "", **changes: Any) -> None:
+        """Run one check per minute with a problem from `KINDS`, or without any problem."""
         for _ in range(minutes):
-            self.look(*KINDS[kind][1:] if kind else (), **changes)
+            self.check(*KINDS[kind][1:] if kind else (), **changes)
 
     @property
-    def said(self) -> list[tuple[str, str]]:
-        return [(each.detail_type.split()[1], each.detail["key"]) for _, each in self.news]
+    def events(self) -> list[tuple[str, str]]:
+        """Return "Opened" or "Resolved", and the alert's key, for each notification."""
+        return [(each.detail_type.split()[1], each.detail["key"]) for _, each in self.notifications]
 
 
-def _node(number: int, said: dict[str, Any], now_ms: int) -> Node:
-    lost = said.pop("lost", ())
-    calm = {
+def _build_node(number: int, overrides: dict[str, Any], now_ms: int) -> Node:
+    lost = overrides.pop("lost", ())
+    defaults = {
         "state": "started" if number == 1 else "stopped",
         "for_ms": 5_000,
         "public_ips": (PUBLIC_IP,) if number == 1 else (),
         "members": [name for name in ("n1", "n2") if name not in lost],
         "suspects": dict.fromkeys(lost, 5_000),
     }
-    return standing_by(number, ago_ms=NOW - now_ms + 100, **(calm | said))
+    return standing_by(number, ago_ms=NOW - now_ms + 100, **(defaults | overrides))
 
 
 @pytest.mark.timeout(1_800)
-def test_each_trouble_of_forty_clusters_is_one_alert_that_opens_and_closes() -> None:
+def test_each_random_problem_in_forty_clusters_opens_and_resolves_one_alert() -> None:
     minutes, names = (
         round(1_440 * float(os.environ.get("DAYS", "0.5"))),
         [f"c{n}" for n in range(40)],
     )
-    troubles, paged = drawn(names, minutes, seed=1, most_gap=120), []
-    at = by_minute(troubles)
+    problems, pages = drawn(names, minutes, seed=1, most_gap=120), []
+    schedule = by_minute(problems)
     for name in names:
-        cluster = Told(name)
+        cluster = MonitoredCluster(name)
         for minute in range(1, minutes):
-            kind = at[name, minute].kind if (name, minute) in at else ""
-            cluster.lasts(1, kind, paused_until_ms=2**42 if kind == IN_A_PAUSE else 0)
-        for minute, each in cluster.news:
+            kind = schedule[name, minute].kind if (name, minute) in schedule else ""
+            cluster.run_for(1, kind, paused_until_ms=2**42 if kind == IN_A_PAUSE else 0)
+        for minute, each in cluster.notifications:
             key = each.detail["key"].replace(N1, "n1").replace(N2, "n2")
-            paged.append(
+            pages.append(
                 (minute, "trigger" if each.detail_type == PROBLEM_OPENED else "resolve", key)
             )
-    print(f"{len(troubles)} troubles, {len(paged) // 2} alerts")  # noqa: T201 - for `-rP`
-    assert {trouble.kind for trouble in troubles} == KINDS.keys()
-    assert wrong(troubles, paged) == []
+    print(f"{len(problems)} problems, {len(pages) // 2} alerts")  # noqa: T201 - for `-rP`
+    assert {problem.kind for problem in problems} == KINDS.keys()
+    assert wrong(problems, pages) == []
 
 
-def test_a_standby_that_dies_is_stopped_and_boots_is_one_alert() -> None:
-    web = Told()
-    web.lasts(3, "standby dead")
+def test_standby_node_that_dies_stops_and_boots_causes_one_alert() -> None:
+    web = MonitoredCluster()
+    web.run_for(3, "standby dead")
     web.nodes[2] = going("stopped", web.nodes[2])
-    web.lasts(3, "standby dead")
+    web.run_for(3, "standby dead")
     for state in ("offline", "pending"):
-        web.look({}, {"pacemaker_state": state})
-    web.lasts(2)
-    assert web.said == [("Opened", NODE), ("Resolved", NODE)]
+        web.check({}, {"pacemaker_state": state})
+    web.run_for(2)
+    assert web.events == [("Opened", NODE), ("Resolved", NODE)]
 
 
-def test_an_outage_is_told_though_an_alert_is_open_and_does_not_close_that_one() -> None:
-    web = Told()
-    web.lasts(4, "standby banned")
-    web.lasts(4, "holder dead, standby banned")
-    assert web.said == [("Opened", NODE), ("Opened", DOWN)]
+def test_outage_opens_its_own_alert_without_resolving_an_open_alert() -> None:
+    web = MonitoredCluster()
+    web.run_for(4, "standby banned")
+    web.run_for(4, "holder dead, standby banned")
+    assert web.events == [("Opened", NODE), ("Opened", DOWN)]
 
 
-def test_a_pause_hides_no_outage_and_no_split_brain_and_nothing_once_it_is_over() -> None:
+def test_pause_never_suppresses_outage_or_split_brain_and_suppresses_nothing_after_it_ends() -> (
+    None
+):
     for kind in ("failed on both", "split-brain"):
-        web = Told()
-        web.lasts(3, kind, paused_until_ms=2**42)
-        assert web.said == [("Opened", f"web/{KINDS[kind][0]}")]
-    web = Told()
-    web.lasts(9, "standby dead", paused_until_ms=2**42)
-    web.lasts(1, "standby dead")
-    assert web.said == [("Opened", NODE)]
+        web = MonitoredCluster()
+        web.run_for(3, kind, paused_until_ms=2**42)
+        assert web.events == [("Opened", f"web/{KINDS[kind][0]}")]
+    web = MonitoredCluster()
+    web.run_for(9, "standby dead", paused_until_ms=2**42)
+    web.run_for(1, "standby dead")
+    assert web.events == [("Opened", NODE)]
 
 
-def test_what_nobody_can_see_any_more_is_not_over() -> None:
-    order = {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
+def test_alert_stays_open_while_another_condition_hides_its_problem() -> None:
+    with_request = {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
     for kind, hidden_by, changes in (
         ("split-brain", "both dead", {}),
         ("no fencing", "standby dead", {}),
-        ("standby banned", "standby banned", {"addresses": order}),
+        ("standby banned", "standby banned", {"addresses": with_request}),
         ("failed on both", "holder's agent ended", {}),
     ):
-        web = Told()
-        web.lasts(4, kind)
-        web.lasts(4, hidden_by, **changes)
-        assert {what for what, _ in web.said} == {"Opened"}, kind
+        web = MonitoredCluster()
+        web.run_for(4, kind)
+        web.run_for(4, hidden_by, **changes)
+        assert {event for event, _ in web.events} == {"Opened"}, kind
 
 
-def test_what_comes_and_goes_all_day_is_one_alert_with_a_count() -> None:
-    web = Told()
+def test_problem_that_flaps_all_day_becomes_one_alert_with_a_count() -> None:
+    web = MonitoredCluster()
     for _ in range(240):
-        web.lasts(3, "standby sick")
-        web.lasts(3)
-    web.lasts(31)
-    assert [what for what, _ in web.said] == ["Opened", "Resolved"] * 3
-    assert "has occurred 3 times" in web.news[-2][1].detail["details"]
-    assert "The problem occurred 240 times" in web.news[-1][1].detail["details"]
+        web.run_for(3, "standby sick")
+        web.run_for(3)
+    web.run_for(31)
+    assert [event for event, _ in web.events] == ["Opened", "Resolved"] * 3
+    assert "has occurred 3 times" in web.notifications[-2][1].detail["details"]
+    assert "The problem occurred 240 times" in web.notifications[-1][1].detail["details"]
 
 
-def test_blips_that_never_last_are_told_once_they_repeat() -> None:
-    web = Told()
+def test_brief_problem_opens_an_alert_once_it_repeats() -> None:
+    web = MonitoredCluster()
     for _ in range(9):
-        web.lasts(1, "a blip")
-        web.lasts(2)
-    assert web.said == [("Opened", NODE)]
+        web.run_for(1, "a blip")
+        web.run_for(2)
+    assert web.events == [("Opened", NODE)]
 
 
-def test_an_outage_that_comes_back_and_stays_is_told_again_under_its_open_alert() -> None:
-    web = Told()
+def test_flapping_outage_that_persists_is_sent_again_under_its_open_alert() -> None:
+    web = MonitoredCluster()
     for _ in range(3):
-        web.lasts(2, "both dead")
-        web.lasts(2)
-    web.lasts(60, "both dead")
-    assert web.said[-2:] == [("Opened", DOWN)] * 2
+        web.run_for(2, "both dead")
+        web.run_for(2)
+    web.run_for(60, "both dead")
+    assert web.events[-2:] == [("Opened", DOWN)] * 2
 
 
-def test_a_silence_closes_the_alert_mutes_no_outage_and_ends_at_its_date() -> None:
-    web = Told()
-    web.lasts(4, "standby banned")
-    web.seen = replace(web.seen, silences={NODE: NOW + 20 * 60_000})
-    web.lasts(4, "standby banned")
-    assert web.news[-1][1].detail["message"].startswith("Silenced until 2026-11-22 13:20:00 UTC")
-    web.lasts(2, "failed on both")
-    web.lasts(12, "standby banned")
-    assert web.said[1:] == [
+def test_silence_resolves_the_alert_does_not_mute_an_outage_and_expires_on_time() -> None:
+    web = MonitoredCluster()
+    web.run_for(4, "standby banned")
+    web.last_check = replace(web.last_check, silences={NODE: NOW + 20 * 60_000})
+    web.run_for(4, "standby banned")
+    assert (
+        web.notifications[-1][1]
+        .detail["message"]
+        .startswith("Silenced until 2026-11-22 13:20:00 UTC")
+    )
+    web.run_for(2, "failed on both")
+    web.run_for(12, "standby banned")
+    assert web.events[1:] == [
         ("Resolved", NODE),
         ("Opened", DOWN),
         ("Resolved", DOWN),
         ("Opened", NODE),
     ]
-    assert web.news[-1][0] == 20
+    assert web.notifications[-1][0] == 20
 
 
-def test_no_word_is_over_once_a_node_is_heard_and_the_real_outage_brings_its_cure() -> None:
-    web = Told()
-    web.lasts(3, "both dead")
-    web.lasts(9, "holder's agent ended")
-    assert ("Resolved", DOWN) in web.said
-    web.lasts(2, "holder dead, standby banned")
-    assert web.news[-1][1].detail["command"].endswith("--to n2 --force")
+def test_unconfirmed_outage_resolves_on_a_report_and_real_outage_includes_remediation() -> None:
+    web = MonitoredCluster()
+    web.run_for(3, "both dead")
+    web.run_for(9, "holder's agent ended")
+    assert ("Resolved", DOWN) in web.events
+    web.run_for(2, "holder dead, standby banned")
+    assert web.notifications[-1][1].detail["command"].endswith("--to n2 --force")
 
 
-def test_an_open_outage_is_sent_again_when_there_is_a_cure() -> None:
-    web = Told()
-    web.lasts(3, "both dead")
-    web.lasts(9, "holder dead, standby banned")
-    assert [each.detail["command"].split()[1] for _, each in web.news] == ["doctor", "failover"]
+def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() -> None:
+    web = MonitoredCluster()
+    web.run_for(3, "both dead")
+    web.run_for(9, "holder dead, standby banned")
+    assert [each.detail["command"].split()[1] for _, each in web.notifications] == [
+        "doctor",
+        "failover",
+    ]
 
 
-def test_an_alert_that_flapped_is_closed_however_long_nobody_could_see_it() -> None:
-    web = Told()
+def test_flapping_alert_resolves_after_its_problem_was_hidden_for_a_long_time() -> None:
+    web = MonitoredCluster()
     for _ in range(3):
-        web.lasts(1, "no fencing")
-        web.lasts(1)
-    web.lasts(70, "standby dead")
-    web.lasts(1)
-    assert web.said.count(("Resolved", "web/eip/failover")) == 1
+        web.run_for(1, "no fencing")
+        web.run_for(1)
+    web.run_for(70, "standby dead")
+    web.run_for(1)
+    assert web.events.count(("Resolved", "web/eip/failover")) == 1
 
 
-def test_the_gaps_of_switchovers_do_not_add_up_to_an_alert() -> None:
-    web, order = Told(), {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
+def test_brief_downtime_during_repeated_switchovers_does_not_open_an_alert() -> None:
+    web, with_request = (
+        MonitoredCluster(),
+        {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))},
+    )
     for _ in range(5):
-        web.look({"state": "stopped"}, addresses=order)
-        web.lasts(20)
-    assert web.said == []
+        web.check({"state": "stopped"}, addresses=with_request)
+        web.run_for(20)
+    assert web.events == []
 
 
-def test_a_silenced_outage_covers_no_trouble_that_begins_later() -> None:
-    web = Told()
-    web.seen = replace(web.seen, silences={DOWN: 2**42})
+def test_silenced_outage_does_not_suppress_a_later_problem() -> None:
+    web = MonitoredCluster()
+    web.last_check = replace(web.last_check, silences={DOWN: 2**42})
     for _ in range(10):
-        web.look({"state": "stopped"})
-    assert web.said == []
+        web.check({"state": "stopped"})
+    assert web.events == []
     for _ in range(3):
-        web.look({"state": "stopped"}, {"pacemaker_state": "standby"})
-    assert web.said == [("Opened", NODE)]
+        web.check({"state": "stopped"}, {"pacemaker_state": "standby"})
+    assert web.events == [("Opened", NODE)]
 
 
-def test_an_outage_is_not_over_because_its_holder_is_forgotten() -> None:
-    web = Told()
-    web.lasts(3, "failed on both")
-    web.lasts(3, "failed on both", addresses={"eip": address(holder=None, interface_id="eni-9")})
-    assert [what for what, key in web.said if key == DOWN] == ["Opened"]
+def test_outage_alert_stays_open_when_the_holder_is_removed() -> None:
+    web = MonitoredCluster()
+    web.run_for(3, "failed on both")
+    web.run_for(3, "failed on both", addresses={"eip": address(holder=None, interface_id="eni-9")})
+    assert [event for event, key in web.events if key == DOWN] == ["Opened"]
 
 
-def test_a_consequence_keeps_no_old_count_alive() -> None:
-    web = Told()
+def test_problem_that_recurs_as_a_consequence_does_not_keep_its_old_count() -> None:
+    web = MonitoredCluster()
     for kind in ("standby banned", "standby banned", "failed on both", "standby banned"):
-        web.lasts(4, kind)
-        web.lasts(45)
-    assert [each.detail["count"] for _, each in web.news][-1] == 1
+        web.run_for(4, kind)
+        web.run_for(45)
+    assert [each.detail["count"] for _, each in web.notifications][-1] == 1
