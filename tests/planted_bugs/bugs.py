@@ -115,8 +115,8 @@ BUGS = (
         file=f"{_ARBITER}/arbitration/arbiter.py",
         original="check_first=address.phase is Phase.SETTLED",
         faulty="check_first=True",
-        test="tests/integration/arbitration/test_describe_lag.py::TestDescriptionsLag"
-        "::test_a_resumed_move_is_not_taken_for_done_by_the_association_before_it",
+        test="tests/integration/arbitration/test_describe_lag.py::TestStaleDescriptions"
+        "::test_resumed_move_is_not_confirmed_by_the_previous_association",
     ),
     Bug(
         id="A3",

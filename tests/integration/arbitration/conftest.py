@@ -1,4 +1,4 @@
-"""Associations that EC2 refuses, delays or answers with nothing."""
+"""A fixture that makes EC2 reject an association, delay it, or drop its response."""
 
 from __future__ import annotations
 
@@ -14,9 +14,15 @@ from lab.embedded.faults import Fault, Mode
 
 @pytest.fixture
 def at_ec2(aws: EmbeddedAws) -> Callable[..., Fault]:
-    """Hurts associations: of this process's arbiter, or of the function."""
+    """Return a function that injects a fault into AssociateAddress calls.
 
-    def hurt(mode: Mode, principal: str = "local", **more: Any) -> Fault:
-        return aws.faults.set(mode, principal=principal, service="ec2", operation=ASSOCIATE, **more)
+    By default, the fault affects the in-process arbiter. Pass `principal` to affect a Lambda
+    function instead.
+    """
 
-    return hurt
+    def inject(mode: Mode, principal: str = "local", **options: Any) -> Fault:
+        return aws.faults.set(
+            mode, principal=principal, service="ec2", operation=ASSOCIATE, **options
+        )
+
+    return inject

@@ -1,4 +1,7 @@
-"""AWS itself is away: the invocation fails and is told of, nothing moves, and all goes on after."""
+"""Tests for outages of DynamoDB and EC2.
+
+The invocation fails visibly, no IP moves, and the arbiter continues normally after the outage.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("mode", ["throttle", "refuse", "error"])
-def test_without_its_table_a_report_fails_and_is_a_dead_letter(
+def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
     aws: EmbeddedAws, cluster: Cluster, mode: Mode
 ) -> None:
     cluster.settle_on_n1()
@@ -24,12 +27,12 @@ def test_without_its_table_a_report_fails_and_is_a_dead_letter(
     before, since = cluster.item(), aws.journal.now()
     aws.faults.set(mode, principal="Arbitration", service="dynamodb")
     event = cluster.put(cluster.claims("n2", lost=()))
-    (tried,) = cluster.invocations.of_event(event, count=1)
-    assert tried.error
+    (invocation,) = cluster.invocations.of_event(event, count=1)
+    assert invocation.error
 
-    (letter,) = cluster.invocations.eventually(lambda: dead_letters(aws))
-    assert letter["requestContext"]["approximateInvokeCount"] == 1
-    assert letter["requestPayload"]["id"] == event
+    (dead_letter,) = cluster.invocations.eventually(lambda: dead_letters(aws))
+    assert dead_letter["requestContext"]["approximateInvokeCount"] == 1
+    assert dead_letter["requestPayload"]["id"] == event
     assert cluster.item() == before
     assert {call.service for call in cluster.calls(since)} == {"dynamodb"}
 
@@ -38,7 +41,7 @@ def test_without_its_table_a_report_fails_and_is_a_dead_letter(
     assert cluster.world.holder() == "n2"
 
 
-def test_a_node_that_could_not_be_looked_up_is_registered_by_a_report_after_the_pause(
+def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     client_attempts = 1
@@ -54,7 +57,7 @@ def test_a_node_that_could_not_be_looked_up_is_registered_by_a_report_after_the_
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
 
-def test_a_report_whose_node_could_not_be_looked_up_goes_to_the_dead_letters(
+def test_report_becomes_a_dead_letter_if_the_node_lookup_fails(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     aws.faults.set("throttle", principal="Arbitration", operation="DescribeInstances")
@@ -64,7 +67,9 @@ def test_a_report_whose_node_could_not_be_looked_up_goes_to_the_dead_letters(
     cluster.invocations.eventually(lambda: dead_letters(aws))
 
 
-def test_an_operator_is_told_that_the_table_is_away(aws: EmbeddedAws, cluster: Cluster) -> None:
+def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable(
+    aws: EmbeddedAws, cluster: Cluster
+) -> None:
     cluster.settle_on_n1()
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
     reason = refused(cluster.operate("failover", target="n2"))

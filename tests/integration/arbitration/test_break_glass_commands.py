@@ -26,35 +26,35 @@ def build_command(cluster: Cluster, target: str) -> str:
 def test_ec2_command_moves_an_associated_ip_to_the_target(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     assert cluster.world.holder() == "n1"
-    typed(cluster, build_command(cluster, "n2"))
+    run_aws_cli(cluster, build_command(cluster, "n2"))
     assert cluster.world.holder() == "n2"
 
 
-def test_what_a_person_moved_stays_there_and_the_history_says_so(
+def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
     cluster: Cluster, local: Local
 ) -> None:
-    """n1 died while nobody could decide; the arbiter's first word on it is that of n2."""
+    """Node n1 failed while the arbiter was unavailable, so the arbiter learns of it from n2."""
     local.settle_on_n1(cluster)
-    typed(cluster, build_command(cluster, "n2"))
-    moved = len(cluster.moves())
+    run_aws_cli(cluster, build_command(cluster, "n2"))
+    move_count = len(cluster.moves())
     for for_ms in (0, 4_000):
         local.hear(
             cluster.claims("n2", state="started", for_ms=for_ms, public_ips=(cluster.public_ip,))
         )
         local.now_ms += 4_000
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
-    assert {move.to_instance for move in cluster.moves()[moved:]} <= {cluster.instance("n2")}
+    assert {move.to_instance for move in cluster.moves()[move_count:]} <= {cluster.instance("n2")}
     assert "its instance metadata already shows the IP" in str(cluster.history("grant"))
 
 
-def typed(cluster: Cluster, command: str) -> None:
-    """Runs a command of the AWS CLI as a person with rights at EC2 would."""
+def run_aws_cli(cluster: Cluster, command: str) -> None:
+    """Run an AWS CLI command as an operator with EC2 permissions."""
     needed("awscli", there=shutil.which("aws") is not None)
     key, secret = cluster.aws.credentials("lab")[:2]
-    keys = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
+    credentials = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
     subprocess.run(
         [*shlex.split(command), "--endpoint-url", cluster.aws.endpoint_url],
-        env={"PATH": os.environ["PATH"], "HOME": "/", **keys},
+        env={"PATH": os.environ["PATH"], "HOME": "/", **credentials},
         check=True,
         timeout=60,
     )

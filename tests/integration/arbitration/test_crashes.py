@@ -1,8 +1,8 @@
-"""The process ends after any one AWS call, and the reports that follow put everything right.
+"""Tests that later reports recover from a crash after any AWS call.
 
-Each scenario names the AWS calls that it makes when nothing happens; the crash comes after each of
-them in turn. Afterwards: the address where it belongs, moved once at the most, each grant with one
-line of history, and terms that only grew.
+Each scenario lists the AWS calls that it makes without a crash, and the process crashes after each
+of them in turn. Afterward, the address must be on the correct node and must have moved at most
+once, each grant must have one history entry, and terms must only have increased.
 """
 
 from __future__ import annotations
@@ -21,26 +21,34 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 Step = Callable[[], object]
-Timed = tuple[float, NodeReport]
-"""A report, and how many seconds after what came before it."""
-MOVE = ("UpdateItem", "AssociateAddress", "PutItem", "UpdateItem")
-"""Grant, move, history, settlement. The lines are part of their commits, and are told then."""
-NOTE = ("UpdateItem", "PutItem", "UpdateItem")
-"""Commit with the line, history, and the line waits no longer."""
+TimedReport = tuple[float, NodeReport]
+"""The delay in seconds since the previous step, and the report to send."""
+MOVE_CALLS = ("UpdateItem", "AssociateAddress", "PutItem", "UpdateItem")
+"""The calls of a move: commit the grant, call EC2, write the history, and confirm the move.
+
+A history entry is part of its commit, and is logged at that time.
+"""
+HISTORY_CALLS = ("UpdateItem", "PutItem", "UpdateItem")
+"""The calls of a change without a move: commit, write the history, and clear the outbox."""
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """What is prepared, the step that crashes, what comes after it, and where it must end.
+    """A step that crashes, the reports that follow it, and the expected result.
 
-    `prepare` gives the step. `then` gives what happens afterwards; the crashed step is not done
-    again by itself. `unless_crashed_before`: a crash in an earlier call leaves all as it was.
+    Attributes:
+        name: The label of the scenario in test IDs.
+        calls: The AWS calls that the step makes if it does not crash.
+        prepare: Sets up the cluster and returns the step.
+        then: Yields the reports that follow. The crashed step is not retried automatically.
+        holder: The node that must have the address at the end.
+        unless_crashed_before: The number of calls that must complete for the step to take effect.
     """
 
     name: str
     calls: tuple[str, ...]
     prepare: Callable[[Cluster, Local], Step]
-    then: Callable[[Cluster], Iterator[Timed]]
+    then: Callable[[Cluster], Iterator[TimedReport]]
     holder: str
     unless_crashed_before: int = 0
 
@@ -62,7 +70,7 @@ def unfinished_move(cluster: Cluster, local: Local) -> Step:
     return lambda: local.hear(claim, after_seconds=11)
 
 
-def drifted(cluster: Cluster, local: Local) -> Step:
+def drifted_address(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     report = cluster.runs("n1", public_ips=())
@@ -73,45 +81,49 @@ def split_brain(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
     local.hear(cluster.claims("n2"))
     local.forget()
-    answer = cluster.runs("n1", lost=("n2",), next_report_within_ms=1_000)
-    return lambda: local.hear(answer)
+    holder_report = cluster.runs("n1", lost=("n2",), next_report_within_ms=1_000)
+    return lambda: local.hear(holder_report)
 
 
-def ordered(cluster: Cluster, local: Local) -> Step:
+def failover_requested(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
     return lambda: local.order(cluster)
 
 
-def order_carried_out(cluster: Cluster, local: Local) -> Step:
-    ordered(cluster, local)()
+def failover_completed(cluster: Cluster, local: Local) -> Step:
+    failover_requested(cluster, local)()
     local.hear(cluster.claims("n2", lost=()))
     claim = cluster.runs("n2")
     return lambda: local.hear(claim)
 
 
-def n2_goes_on(cluster: Cluster) -> Iterator[Timed]:
-    """The claimant repeats its claim until it holds the address, then is calm."""
+def n2_keeps_claiming(cluster: Cluster) -> Iterator[TimedReport]:
+    """Yield the claims that n2 repeats until it has the address, then a steady-state report."""
     yield 1, cluster.claims("n2")
     yield 11, cluster.claims("n2", for_ms=12_000)
     yield 1, cluster.runs("n2")
 
 
-def n2_comes(cluster: Cluster) -> Iterator[Timed]:
-    """EC2 is asked about the claimant again five seconds after a lookup that nothing came of."""
+def n2_registers_and_claims(cluster: Cluster) -> Iterator[TimedReport]:
+    """Yield the reports of n2 as a new node.
+
+    After a lookup that did not lead to a registration, the arbiter waits five seconds before it
+    looks up the node in EC2 again.
+    """
     yield 5, cluster.claims("n2")
-    yield from n2_goes_on(cluster)
+    yield from n2_keeps_claiming(cluster)
 
 
-def n1_goes_on(cluster: Cluster) -> Iterator[Timed]:
-    """Calm reports: n1 runs the resource, n2 stands by; the metadata service tells the truth."""
+def n1_stays_active(cluster: Cluster) -> Iterator[TimedReport]:
+    """Yield steady-state reports with accurate instance metadata, in which n1 is active."""
     for seconds in (1, 19):
-        there = (cluster.public_ip,) if cluster.world.holder() == "n1" else ()
-        yield seconds, cluster.runs("n1", public_ips=there)
+        public_ips = (cluster.public_ip,) if cluster.world.holder() == "n1" else ()
+        yield seconds, cluster.runs("n1", public_ips=public_ips)
         yield 0.1, cluster.stands_by("n2")
 
 
-def pacemaker_follows_the_order(cluster: Cluster) -> Iterator[Timed]:
-    """Both nodes go on; where the order was accepted, Pacemaker moves the resource at last."""
+def pacemaker_follows_request(cluster: Cluster) -> Iterator[TimedReport]:
+    """Yield reports of both nodes, in which the resource moves if the request was accepted."""
     yield 9, cluster.runs("n1")
     yield 3, cluster.stands_by("n2")
     if cluster.address.request:
@@ -120,70 +132,70 @@ def pacemaker_follows_the_order(cluster: Cluster) -> Iterator[Timed]:
         yield 0.1, cluster.runs("n2")
 
 
-def n2_runs_it(cluster: Cluster) -> Iterator[Timed]:
+def n2_stays_active(cluster: Cluster) -> Iterator[TimedReport]:
     yield 9, cluster.stands_by("n1")
     yield 1, cluster.runs("n2")
 
 
-DESCRIBE = ("UpdateItem", "DescribeInstances", "DescribeAddresses")
-LOOK_TWICE = ("DescribeAddresses",) * 2
-"""What EC2 says against an association may be old."""
-REGISTER = (*DESCRIBE, "GetItem", "PutItem", "PutItem")
+DESCRIBE_CALLS = ("UpdateItem", "DescribeInstances", "DescribeAddresses")
+DRIFT_CHECK_CALLS = ("DescribeAddresses",) * 2
+"""The arbiter checks twice, because a description that contradicts an association may be stale."""
+REGISTER_CALLS = (*DESCRIBE_CALLS, "GetItem", "PutItem", "PutItem")
 SCENARIOS = [
     Scenario(
         "the first claim of a new cluster",
-        (*REGISTER, "UpdateItem", "GetItem", "UpdateItem", *MOVE),
+        (*REGISTER_CALLS, "UpdateItem", "GetItem", "UpdateItem", *MOVE_CALLS),
         first_claim,
-        n2_comes,
+        n2_registers_and_claims,
         "n2",
     ),
-    Scenario("a dead holder", ("UpdateItem", *MOVE), dead_holder, n2_goes_on, "n2"),
+    Scenario("a dead holder", ("UpdateItem", *MOVE_CALLS), dead_holder, n2_keeps_claiming, "n2"),
     Scenario(
         "an unfinished move is resumed",
-        ("UpdateItem", *MOVE),
+        ("UpdateItem", *MOVE_CALLS),
         unfinished_move,
-        n2_goes_on,
+        n2_keeps_claiming,
         "n2",
     ),
     Scenario(
         "an address that drifted",
-        ("UpdateItem", "UpdateItem", *LOOK_TWICE, *MOVE[1:]),
-        drifted,
-        n1_goes_on,
+        ("UpdateItem", "UpdateItem", *DRIFT_CHECK_CALLS, *MOVE_CALLS[1:]),
+        drifted_address,
+        n1_stays_active,
         "n1",
     ),
     Scenario(
         "a split-brain is refused",
-        ("UpdateItem", *NOTE),
+        ("UpdateItem", *HISTORY_CALLS),
         split_brain,
-        n1_goes_on,
+        n1_stays_active,
         "n1",
     ),
     Scenario(
-        "an operator's order",
-        ("GetItem", "AssociateAddress", *NOTE),
-        ordered,
-        pacemaker_follows_the_order,
+        "a failover request is accepted",
+        ("GetItem", "AssociateAddress", *HISTORY_CALLS),
+        failover_requested,
+        pacemaker_follows_request,
         "n2",
         unless_crashed_before=3,
     ),
     Scenario(
-        "an order is carried out",
-        ("UpdateItem", *NOTE),
-        order_carried_out,
-        n2_runs_it,
+        "a failover request is completed",
+        ("UpdateItem", *HISTORY_CALLS),
+        failover_completed,
+        n2_stays_active,
         "n2",
     ),
 ]
-POINTS = [
+CRASH_POINTS = [
     pytest.param(scenario, after, id=f"{scenario.name}-{after}-{call}")
     for scenario in SCENARIOS
     for after, call in enumerate(scenario.calls, start=1)
 ]
 
 
-@pytest.mark.parametrize(("scenario", "after"), POINTS)
-def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
+@pytest.mark.parametrize(("scenario", "after"), CRASH_POINTS)
+def test_later_reports_recover_from_a_crash_after_any_call(
     aws: EmbeddedAws, cluster: Cluster, local: Local, scenario: Scenario, after: int
 ) -> None:
     step = scenario.prepare(cluster, local)
@@ -191,16 +203,16 @@ def test_a_crash_after_any_call_is_put_right_by_the_next_reports(
     local.forget()
     if after < len(scenario.calls):
         local.crashes(after, step)
-    else:  # There is nothing left to crash: this is what happens without a crash.
+    else:  # No call follows the last one, so this case checks the run without a crash.
         step()
         assert tuple(local.calls.made) == scenario.calls
         assert cluster.holder == scenario.holder or cluster.address.request
     for seconds, report in scenario.then(cluster):
         local.hear(report, after_seconds=seconds)
 
-    done = after >= scenario.unless_crashed_before
+    took_effect = after >= scenario.unless_crashed_before
     address = cluster.address
-    assert cluster.holder == (scenario.holder if done else "n1")
+    assert cluster.holder == (scenario.holder if took_effect else "n1")
     assert cluster.world.holder() == cluster.holder
     assert (address.phase, address.request, address.split_brain_claimant) == (
         Phase.SETTLED,

@@ -1,4 +1,7 @@
-"""What a node costs EC2 is bounded by its instance id, the one thing that it cannot choose."""
+"""Tests for the backoff that limits the EC2 Describe calls that a node can cause.
+
+The backoff is keyed by instance ID, which is the only value that a node cannot choose.
+"""
 
 from __future__ import annotations
 
@@ -22,18 +25,18 @@ from lab.embedded.world import CLUSTER_TAG
 
 pytestmark = pytest.mark.long
 
-HONEST = ["DescribeInstances", "DescribeAddresses"]
-FLOOD = 20
+REGISTRATION_CALLS = ["DescribeInstances", "DescribeAddresses"]
+FLOOD_SIZE = 20
 
 
-def described(local: Local) -> list[str]:
+def describe_calls(local: Local) -> list[str]:
     return [call for call in local.calls.made if call.startswith("Describe")]
 
 
-def flood(local: Local, say: Callable[[int], NodeReport]) -> None:
-    for number in range(FLOOD):
+def flood(local: Local, build_report: Callable[[int], NodeReport]) -> None:
+    for number in range(FLOOD_SIZE):
         try:
-            local.hear(say(number), after_seconds=0.2)
+            local.hear(build_report(number), after_seconds=0.2)
         except (ReportRejected, Ec2Error):
             continue
 
@@ -45,72 +48,72 @@ FLOODS: dict[str, Callable[[Cluster, int], NodeReport]] = {
         "n2", cluster_id=f"c{n}", incarnation=n + 2
     ),
     "new incarnations": lambda c, n: c.stands_by("n2", incarnation=n + 2),
-    "by turns its own cluster and others": lambda c, n: c.stands_by(
+    "alternating between its own cluster and others": lambda c, n: c.stands_by(
         "n2", cluster_id=c.id if n % 2 else f"c{n}", incarnation=n + 2
     ),
 }
 
 
 @pytest.mark.parametrize("kind", FLOODS)
-def test_a_flood_costs_ec2_no_more_calls_than_an_honest_node(
+def test_report_flood_causes_no_more_ec2_calls_than_one_registration(
     cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local, kind: str
 ) -> None:
     local.settle_on_n1(cluster)
     flood(local, lambda number: FLOODS[kind](cluster, number))
-    assert len(described(local)) <= len(HONEST)
+    assert len(describe_calls(local)) <= len(REGISTRATION_CALLS)
     local.forget()
-    honest = new_cluster()
-    local.hear(honest.claims("n1", lost=()))
-    assert described(local) == HONEST
-    assert (honest.holder, cluster.holder) == ("n1", "n1")
+    other_cluster = new_cluster()
+    local.hear(other_cluster.claims("n1", lost=()))
+    assert describe_calls(local) == REGISTRATION_CALLS
+    assert (other_cluster.holder, cluster.holder) == ("n1", "n1")
 
 
-def test_a_flood_while_ec2_does_not_answer_costs_no_more_either(
+def test_report_flood_causes_one_ec2_call_while_ec2_fails(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    down = aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
+    fault = aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
     flood(local, lambda number: cluster.stands_by("n2", incarnation=number + 2))
-    assert down.hits == 1
+    assert fault.hits == 1
 
 
-def test_the_pause_doubles_to_five_minutes() -> None:
-    lookups, report, asked = DescribeBackoff(), builders.node_report(1), []
+def test_backoff_doubles_up_to_five_minutes() -> None:
+    backoff, report, lookup_seconds = DescribeBackoff(), builders.node_report(1), []
     for second in range(1_300):
-        if lookups.may_refresh(report, 1_000 * second):
-            lookups.record_lookup(report, 1_000 * second)
-            lookups.record_success(report)
-            asked.append(second)
-    pauses = [later - earlier for earlier, later in itertools.pairwise(asked)]
-    assert pauses == [5, 10, 20, 40, 80, 160, 300, 300, 300]
+        if backoff.may_refresh(report, 1_000 * second):
+            backoff.record_lookup(report, 1_000 * second)
+            backoff.record_success(report)
+            lookup_seconds.append(second)
+    intervals = [later - earlier for earlier, later in itertools.pairwise(lookup_seconds)]
+    assert intervals == [5, 10, 20, 40, 80, 160, 300, 300, 300]
 
 
-def test_a_node_that_corrects_its_cluster_is_looked_up_after_the_shortest_pause(
+def test_node_that_corrects_its_cluster_id_is_looked_up_after_the_minimum_backoff(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    third = cluster.instance("n2")
-    remove_nodes(local.arbiter.store, cluster.snapshot, (third,))
+    instance_id = cluster.instance("n2")
+    remove_nodes(local.arbiter.store, cluster.snapshot, (instance_id,))
     for _ in range(4):
         with pytest.raises(ReportRejected, match="is not tagged"):
             local.hear(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=30)
     local.hear(cluster.stands_by("n2"), after_seconds=5)
-    assert third in cluster.snapshot.nodes
+    assert instance_id in cluster.snapshot.nodes
 
 
-def test_the_memory_of_lookups_is_bounded_and_drops_the_oldest() -> None:
-    lookups = DescribeBackoff()
+def test_backoff_evicts_the_oldest_instance_when_it_is_full() -> None:
+    backoff = DescribeBackoff()
 
     def report(number: int) -> NodeReport:
         return replace(builders.node_report(1), instance_id=builders.instance_id(number))
 
     for number in range(MAX_TRACKED_INSTANCES + 1):
-        lookups.begin_lookup(report(number), builders.NOW)
-    assert lookups.may_refresh(report(0), builders.NOW)
-    assert not lookups.may_refresh(report(1), builders.NOW)
+        backoff.begin_lookup(report(number), builders.NOW)
+    assert backoff.may_refresh(report(0), builders.NOW)
+    assert not backoff.may_refresh(report(1), builders.NOW)
 
 
-def test_a_tag_that_came_late_is_found_after_the_pause(
+def test_tag_that_is_added_late_is_found_after_the_backoff(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     ec2: Any = aws.client("ec2", "looks")
@@ -125,8 +128,8 @@ def test_a_tag_that_came_late_is_found_after_the_pause(
     assert cluster.holder == "n1"
 
 
-class TestAnIncarnation:
-    def test_far_ahead_is_rejected_and_nothing_is_written(
+class TestIncarnation:
+    def test_incarnation_far_ahead_of_the_clock_is_rejected_without_a_write(
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -137,15 +140,17 @@ class TestAnIncarnation:
             assert rejected.value.reason == "incarnation_ahead"
         assert local.calls.made == []
         assert cluster.table() == table
-        local.hear(cluster.runs("n1"))  # it is not muted
+        local.hear(cluster.runs("n1"))  # Valid reports of the node are still accepted.
 
-    def test_of_a_clock_that_is_a_little_ahead_counts(self, cluster: Cluster, local: Local) -> None:
+    def test_incarnation_slightly_ahead_of_the_clock_is_accepted(
+        self, cluster: Cluster, local: Local
+    ) -> None:
         local.settle_on_n1(cluster)
         incarnation = local.now_ms // 1000 + 299
         local.hear(cluster.runs("n1", incarnation=incarnation))
         assert cluster.snapshot.nodes[cluster.instance("n1")].registered_incarnation == incarnation
 
-    def test_that_is_rejected_is_counted_by_its_reason(self, cluster: Cluster) -> None:
+    def test_rejected_incarnation_is_counted_by_reason(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
-        said = cluster.say(cluster.runs("n1", incarnation=2**53 - 1))
-        assert ("RejectedReports", "Reason", "incarnation_ahead", 1) in metrics(said)
+        invocation = cluster.say(cluster.runs("n1", incarnation=2**53 - 1))
+        assert ("RejectedReports", "Reason", "incarnation_ahead", 1) in metrics(invocation)

@@ -1,4 +1,4 @@
-"""Moves and drift while EC2 still describes what was before an association."""
+"""Tests for moves and drift while EC2's Describe calls return stale associations."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from lab.embedded.faults import Fault
 pytestmark = pytest.mark.long
 
 
-class BehindOnce:
-    """Elastic IPs whose first look finds EC2's descriptions as they were at a moment."""
+class StaleOnceProvider:
+    """An Elastic IP provider whose first lookup returns EC2's state as of an earlier time."""
 
     def __init__(self, local: Local, aws: EmbeddedAws, as_of: float) -> None:
         self._ips, self._faults = local.arbiter.providers[ELASTIC_IP], aws.faults
@@ -34,25 +34,28 @@ class BehindOnce:
         return getattr(self._ips, name)
 
 
-class TestDescriptionsLag:
-    """EC2 may tell for some seconds of what was before an association."""
+class TestStaleDescriptions:
+    """For a few seconds after an association, EC2 may still describe the previous one."""
 
     @staticmethod
     def back_to_n1(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> float:
-        """A move to n2 that nobody settled, and an order that takes it back to n1; since when."""
+        """Leave a move to n2 unconfirmed, and request a failover back to n1.
+
+        Return the journal time before the move to n2.
+        """
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
         since = cluster.aws.journal.now()
-        lost = at_ec2("lost_reply")
+        fault = at_ec2("lost_reply")
         local.hear(claim)
-        lost.clear()
+        fault.clear()
         local.hear(cluster.runs("n1"))
         local.order(cluster, "n1")
         after_the_deadline(local)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
         return since
 
-    def test_a_grant_that_overtakes_a_move_asks_ec2_whatever_a_look_would_say(
+    def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         aws.faults.describe_as_of = self.back_to_n1(cluster, local, at_ec2)
@@ -60,13 +63,13 @@ class TestDescriptionsLag:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     @pytest.mark.quick  # it catches a planted bug
-    def test_a_resumed_move_is_not_taken_for_done_by_the_association_before_it(
+    def test_resumed_move_is_not_confirmed_by_the_previous_association(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         since = self.back_to_n1(cluster, local, at_ec2)
-        refused = at_ec2("refuse")
+        fault = at_ec2("refuse")
         local.hear(cluster.runs("n1"))
-        refused.clear()
+        fault.clear()
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         after_the_deadline(local)
         aws.faults.describe_as_of = since
@@ -75,16 +78,16 @@ class TestDescriptionsLag:
         assert local.told.of("decided")[0] == "R031"
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    def test_nor_by_one_from_before_the_last_settled_move(
+    def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         local.settle_on_n1(cluster)
         since, claim = aws.journal.now(), local.n1_dies(cluster)
         local.hear(claim)
-        refused = at_ec2("error", code="InvalidNetworkInterfaceID.NotFound")
+        fault = at_ec2("error", code="InvalidNetworkInterfaceID.NotFound")
         local.hear(cluster.stands_by("n2"))
         local.hear(cluster.claims("n1", lost=()))
-        refused.clear()
+        fault.clear()
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         after_the_deadline(local)
         aws.faults.describe_as_of = since
@@ -92,24 +95,26 @@ class TestDescriptionsLag:
         assert "R031" in local.told.of("decided")
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    def test_drift_is_looked_at_twice_before_ec2_is_asked_to_associate(
+    def test_drift_is_checked_twice_before_the_address_is_associated_again(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()
         cluster.world.associate("n2")
-        behind = BehindOnce(local, aws, aws.journal.now())
-        cluster.world.associate("n1")  # by hand, there and back
-        by_hand = len(cluster.moves(since))
+        provider = StaleOnceProvider(local, aws, aws.journal.now())
+        cluster.world.associate("n1")  # An operator moves the IP away and back again.
+        manual_moves = len(cluster.moves(since))
         local.wait(65)
         report = cluster.runs("n1", public_ips=())
-        replace(local.arbiter, providers={ELASTIC_IP: behind}).on_report(report, local.now_ms)
-        assert len(cluster.moves(since)) == by_hand
+        replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(report, local.now_ms)
+        assert len(cluster.moves(since)) == manual_moves
         assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
-        assert local.told.of("count") == [], "nothing was moved, so that nobody is told"
+        assert local.told.of("count") == [], "No move may be counted, because nothing moved"
 
-    def test_the_second_look_leaves_time_for_the_call(self, cluster: Cluster, local: Local) -> None:
-        """Lambda ends the function: a look that takes the call's time would never let it begin."""
+    def test_second_drift_check_leaves_time_for_the_association(
+        self, cluster: Cluster, local: Local
+    ) -> None:
+        """If the check used up the time before the Lambda timeout, the call would never start."""
         local.settle_on_n1(cluster)
         cluster.world.associate("n2")
         local.wait(65)

@@ -1,4 +1,4 @@
-"""R080 at the embedded EC2: an address that was taken away."""
+"""Tests for rule R080, which restores an address that was moved outside the arbiter."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lab.embedded.cloud import EmbeddedAws
 
 
 class TestR080Drift:
-    def test_an_address_taken_away_is_restored_when_the_holders_report_shows_it(
+    def test_address_is_restored_when_the_holder_reports_that_it_is_missing(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -25,23 +25,21 @@ class TestR080Drift:
         local.hear(cluster.runs("n1"), after_seconds=10)
         assert cluster.address.term == 2
 
-    def test_the_metadata_services_lag_after_a_move_is_no_drift(
-        self, cluster: Cluster, local: Local
-    ) -> None:
+    def test_metadata_lag_after_a_move_is_not_drift(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
-        late = local.arbiter.policy.drift_grace_ms / 1000 - 1
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=late)
+        delay_seconds = local.arbiter.policy.drift_grace_ms / 1000 - 1
+        local.hear(cluster.runs("n1", public_ips=()), after_seconds=delay_seconds)
         assert local.calls.made == ["UpdateItem"]
         assert cluster.address.term == 1
 
-    def test_a_metadata_service_that_does_not_answer_is_no_drift(
+    def test_unavailable_metadata_service_is_not_drift(
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.hear(cluster.runs("n1", public_ips=None), after_seconds=60)
         assert local.calls.made == ["UpdateItem"]
 
-    def test_an_address_that_ec2_has_in_its_place_is_not_associated_again(
+    def test_address_is_not_associated_again_if_ec2_shows_it_on_the_holder(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
@@ -51,14 +49,14 @@ class TestR080Drift:
         assert cluster.moves(since) == []
         assert cluster.address.phase is Phase.SETTLED
 
-    def test_a_stalled_old_call_that_lands_late_is_repaired(
+    def test_address_is_restored_after_a_stalled_call_takes_effect_late(
         self, cluster: Cluster, local: Local
     ) -> None:
-        """EC2 has no conditional association, so a call of an old term can land after a new one."""
+        """EC2 has no conditional association, so an old term's call can overwrite a newer one."""
         local.settle_on_n1(cluster)
         local.hear(local.n1_dies(cluster))
         assert cluster.world.holder() == "n2"
-        cluster.world.associate("n1")  # the call of term 1, minutes late
+        cluster.world.associate("n1")  # The call of term 1 takes effect minutes late.
         local.hear(cluster.runs("n2", public_ips=()), after_seconds=65)
         assert (cluster.holder, cluster.address.term) == ("n2", 3)
         assert cluster.world.holder() == "n2"

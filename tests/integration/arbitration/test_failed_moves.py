@@ -1,4 +1,4 @@
-"""Moves that go wrong at EC2: what is tried again, when, and what never is."""
+"""Tests for moves that fail in EC2: which calls are retried, and when."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.faults import Fault
 
 
-def test_ec2_throttles_once_and_the_move_is_made_by_the_same_invocation(
+def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
@@ -33,7 +33,7 @@ def test_ec2_throttles_once_and_the_move_is_made_by_the_same_invocation(
     assert moved_once_to(cluster, "n2", since)
 
 
-def test_ec2_asks_for_a_longer_pause_than_there_is_and_the_move_is_told_as_failed_in_time(
+def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_time(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -41,15 +41,15 @@ def test_ec2_asks_for_a_longer_pause_than_there_is_and_the_move_is_told_as_faile
     aws.faults.set(
         "throttle", principal="local", operation="AssociateAddress", retry_after_ms=20_000
     )
-    began = time.monotonic()
+    started_at = time.monotonic()
     local.hear(claim)
-    assert time.monotonic() - began < 5
+    assert time.monotonic() - started_at < 5
     assert local.told.of("count") == ["MoveFailed"]
     assert "Move failed; will retry" in str(local.told)
 
 
 @pytest.mark.long
-def test_an_answer_that_takes_four_seconds_is_waited_for(
+def test_move_waits_for_a_response_that_takes_four_seconds(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -61,20 +61,20 @@ def test_an_answer_that_takes_four_seconds_is_waited_for(
 
 
 @pytest.mark.long
-def test_ec2_is_silent_and_the_function_lives_to_say_that_nothing_was_moved(
+def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respond(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     aws.faults.set("slow", principal="Arbitration", service="dynamodb", seconds=0.5, times=2)
     aws.faults.set("blackhole", principal="Arbitration", service="ec2", operation="A*")
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
-    heard = cluster.say(cluster.claims("n2", lost=()))
-    assert heard.error is None
-    assert "Move failed; will retry: ReadTimeoutError" in messages(heard)
-    assert [line["term"] for line in lines(heard, "ERROR")] == [2]
+    invocation = cluster.say(cluster.claims("n2", lost=()))
+    assert invocation.error is None
+    assert "Move failed; will retry: ReadTimeoutError" in messages(invocation)
+    assert [entry["term"] for entry in lines(invocation, "ERROR")] == [2]
 
 
-def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told(
+def test_ec2_call_is_skipped_and_logged_if_the_function_would_time_out_first(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
@@ -86,19 +86,20 @@ def test_a_call_that_the_function_would_not_outlive_is_not_made_and_that_is_told
     assert cluster.world.holder() == "n1"
 
 
-def test_a_call_that_was_cut_off_may_be_under_way_whatever_the_next_one_says(
+def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled(
     cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
+    """The first call may still be in progress in EC2, whatever the result of the retry is."""
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     at_ec2("refuse", times=1)
     at_ec2("throttle", times=1)
     local.hear(claim)
-    left_ms = cluster.address.deadline_ms - local.now_ms
-    assert left_ms == local.arbiter.policy.move_timeout_ms
+    remaining_ms = cluster.address.deadline_ms - local.now_ms
+    assert remaining_ms == local.arbiter.policy.move_timeout_ms
 
 
-def test_ec2_refuses_for_long_and_a_report_two_seconds_later_resumes_the_same_grant(
+def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
@@ -116,31 +117,33 @@ def test_ec2_refuses_for_long_and_a_report_two_seconds_later_resumes_the_same_gr
     assert local.told.of("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
-    first, second = (line["message"]["S"] for line in cluster.history("grant"))
+    first, second = (entry["message"]["S"] for entry in cluster.history("grant"))
     assert first.startswith("R050: ")
     assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip) under term 2: n1 stopped")
-    assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), "though it was resumed"
+    assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), (
+        "Resuming must keep the cause"
+    )
 
 
-def test_a_move_that_ec2_refuses_is_told_counted_and_left_for_later(
+def test_denied_move_is_logged_counted_and_resumed_later(
     aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    refused = at_ec2("error", principal="Arbitration", code="UnauthorizedOperation", status=403)
+    fault = at_ec2("error", principal="Arbitration", code="UnauthorizedOperation", status=403)
     cluster.say(cluster.report("n1", cause="release"))
     granted = cluster.say(cluster.claims("n2", lost=()))
     assert granted.error is None
     assert rules(granted) == ["R061"]
-    (line,) = lines(granted, "ERROR")
-    assert line["message"] == "Move failed; will retry"
-    assert line["error"].startswith("UnauthorizedOperation")
-    assert (line["cluster"], line["term"], line["phase"]) == (cluster.id, 2, "moving")
+    (entry,) = lines(granted, "ERROR")
+    assert entry["message"] == "Move failed; will retry"
+    assert entry["error"].startswith("UnauthorizedOperation")
+    assert (entry["cluster"], entry["term"], entry["phase"]) == (cluster.id, 2, "moving")
     assert metrics(granted) == [("MoveFailed", "Cluster", cluster.id, 1)]
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
     assert cluster.world.holder() == "n1"
 
-    refused.clear()
+    fault.clear()
     waiting = cluster.say(cluster.claims("n2", lost=()))
     assert rules(waiting) == ["R030"]
     after_the_deadline(local)
@@ -150,17 +153,17 @@ def test_a_move_that_ec2_refuses_is_told_counted_and_left_for_later(
     assert moved_once_to(cluster, "n2", since)
 
 
-def test_a_move_whose_reply_was_lost_is_called_once_more_and_the_address_has_moved_once(
+def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    since, lost = aws.journal.now(), at_ec2("lost_reply")
+    since, fault = aws.journal.now(), at_ec2("lost_reply")
     local.hear(claim)
-    assert lost.hits == 2, "the client itself sends a call without an answer once more"
+    assert fault.hits == 2, "The client retries once if a call gets no response"
     assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
-    lost.clear()
+    fault.clear()
     after_the_deadline(local)
     local.forget()
     local.hear(cluster.claims("n2"))
@@ -170,20 +173,24 @@ def test_a_move_whose_reply_was_lost_is_called_once_more_and_the_address_has_mov
     assert moved_once_to(cluster, "n2", since)
 
 
-def test_two_addresses_of_a_cluster_move_together_and_keep_apart(
+def test_two_addresses_move_together_to_separate_private_ips(
     aws: EmbeddedAws, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
 
-    def both(state: str, for_ms: int = 0) -> dict[str, ResourceState]:
+    def resource_states(state: str, for_ms: int = 0) -> dict[str, ResourceState]:
         return {resource: ResourceState(state, for_ms) for resource in ("eip", "vip")}
 
     awaiting = ("eip", "vip")
-    local.hear(cluster.claims("n1", lost=(), resources=both("starting"), awaiting=awaiting))
-    local.hear(cluster.stands_by("n2", resources=both("stopped")))
+    local.hear(
+        cluster.claims("n1", lost=(), resources=resource_states("starting"), awaiting=awaiting)
+    )
+    local.hear(cluster.stands_by("n2", resources=resource_states("stopped")))
     since = aws.journal.now()
-    local.hear(cluster.report("n1", cause="release", resources=both("stopped")))
-    local.hear(cluster.claims("n2", lost=(), resources=both("starting"), awaiting=awaiting))
+    local.hear(cluster.report("n1", cause="release", resources=resource_states("stopped")))
+    local.hear(
+        cluster.claims("n2", lost=(), resources=resource_states("starting"), awaiting=awaiting)
+    )
     n2 = cluster.world.nodes["n2"]
     moves = aws.journal.moves(since=since)
     assert [(m.operation, m.to_private_ip) for m in moves] == [
@@ -194,32 +201,32 @@ def test_two_addresses_of_a_cluster_move_together_and_keep_apart(
     assert terms == [2, 2]
 
 
-class OthersDecide:
-    """A store in which a commit of another address overtakes each shortened deadline once."""
+class ConflictingStore:
+    """A store in which another commit overtakes the first write that shortens a deadline."""
 
     def __init__(self, store: Store) -> None:
         self._store, self.overtaken = store, False
 
-    def write(self, before: ClusterState, after: ClusterState, *rest: Any, **more: Any) -> Any:
+    def write(self, before: ClusterState, after: ClusterState, *args: Any, **kwargs: Any) -> Any:
         old, new = before.addresses["eip"], after.addresses["eip"]
         is_shortened = old.phase is Phase.MOVING and new.deadline_ms < old.deadline_ms
         if is_shortened and not self.overtaken:
             self.overtaken = True
             self._store.write(before, before)
-        return self._store.write(before, after, *rest, **more)
+        return self._store.write(before, after, *args, **kwargs)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
 
 
-def test_a_refused_move_is_soon_resumed_though_something_else_was_decided_meanwhile(
+def test_throttled_move_gets_a_short_deadline_despite_a_concurrent_commit(
     at_ec2: Callable[..., Fault], cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     at_ec2("throttle", times=2)
-    store = OthersDecide(local.arbiter.store)
+    store = ConflictingStore(local.arbiter.store)
     claim = local.n1_dies(cluster)
     replace(local.arbiter, store=store).on_report(claim, local.now_ms)
     assert store.overtaken
-    left_ms = cluster.address.deadline_ms - local.now_ms
-    assert 0 < left_ms <= local.arbiter.policy.retry_delay_ms
+    remaining_ms = cluster.address.deadline_ms - local.now_ms
+    assert 0 < remaining_ms <= local.arbiter.policy.retry_delay_ms

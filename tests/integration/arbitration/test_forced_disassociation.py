@@ -1,4 +1,8 @@
-"""EC2 moves no address that is associated, for hours: it is taken off its old place first."""
+"""Tests for the forced disassociation of an address that EC2 fails to move.
+
+During an outage, EC2 can fail for hours to move any address that is associated. The arbiter then
+disassociates the address before it associates the address with the new holder.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ from lab.embedded.cloud import EmbeddedAws
 pytestmark = pytest.mark.long
 
 NODE = replace(builders.node(2, None), private_ips=("10.0.0.2",))
-MOVED = Address(
+MOVING_ADDRESS = Address(
     *("eip", "eipalloc-1", "203.0.113.1"),
     term=7,
     holder=NODE.instance_id,
@@ -35,8 +39,8 @@ MOVED = Address(
 )
 
 
-class Ec2:
-    """Fails to move what is associated, as on that day."""
+class FakeProvider:
+    """A provider that fails to move an address until the address is disassociated."""
 
     def __init__(self) -> None:
         self.calls = list[str]()
@@ -62,83 +66,90 @@ class Ec2:
     def disassociate(self, association_id: str) -> None:
         self.calls.append(f"off {association_id}")
 
-    def dry_run(self, *_place: str, **_named: str) -> None:
-        raise AssertionError("a move does not rehearse")
+    def dry_run(self, *_args: str, **_kwargs: str) -> None:
+        raise AssertionError("A move must not make a dry run")
 
     def locate(self, _allocation_id: str, after_ms: int = 0) -> Association | None:
         raise AssertionError(after_ms)
 
 
-def move(ec2: Ec2, address: Address, now_ms: int, node: Node = NODE) -> str:
-    due = replace(address, deadline_ms=now_ms + 10_000)
-    snapshot = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": due}, 0)
-    placed = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(
-        snapshot, due, check_first=False
+def move(ec2: FakeProvider, address: Address, now_ms: int, node: Node = NODE) -> str:
+    with_deadline = replace(address, deadline_ms=now_ms + 10_000)
+    state = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": with_deadline}, 0)
+    result = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(
+        state, with_deadline, check_first=False
     )
-    return placed.association.association_id
+    return result.association.association_id
 
 
-def test_after_a_minute_it_is_taken_off_by_its_recorded_association() -> None:
-    ec2 = Ec2()
-    assert move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS) == "eipassoc-2"
+def test_recorded_association_is_removed_after_one_minute() -> None:
+    ec2 = FakeProvider()
+    assert move(ec2, MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS) == "eipassoc-2"
     assert ec2.calls == ["off eipassoc-1", f"to {NODE.interface_id} if it is free"]
 
 
-def test_an_old_interface_without_the_tag_is_not_held_against_the_new_node() -> None:
-    class Untagged(Ec2):
+def test_denied_disassociation_does_not_count_as_a_denial_for_the_new_node() -> None:
+    class UntaggedProvider(FakeProvider):
         def disassociate(self, association_id: str) -> None:
             raise Ec2Error(UNAUTHORIZED, association_id, FailureKind.DENIED)
 
-    ec2 = Untagged()
+    ec2 = UntaggedProvider()
     with pytest.raises(Ec2Error, match="not now"):
-        move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS)
+        move(ec2, MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS)
     assert ec2.calls == [f"to {NODE.interface_id}"]
 
 
-def test_a_node_with_an_elastic_ip_of_its_own_gets_it_all_the_same() -> None:
-    """EC2 would refuse to put it beside the other one."""
-    ec2 = Ec2()
-    own = replace(NODE, own_elastic_ips={"10.0.0.2": "203.0.113.99"})
-    assert move(ec2, MOVED, FORCE_DISASSOCIATE_AFTER_MS, own) == "eipassoc-2"
+def test_reassociation_stays_allowed_for_a_node_with_its_own_elastic_ip() -> None:
+    """Otherwise, EC2 would reject the call because the private IP already has an Elastic IP."""
+    ec2 = FakeProvider()
+    node = replace(NODE, own_elastic_ips={"10.0.0.2": "203.0.113.99"})
+    assert move(ec2, MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS, node) == "eipassoc-2"
     assert ec2.calls == ["off eipassoc-1", f"to {NODE.interface_id}"]
 
 
 @pytest.mark.parametrize(
     ("address", "now_ms"),
     [
-        (MOVED, FORCE_DISASSOCIATE_AFTER_MS - 1),
-        (MOVED, FORCE_DISASSOCIATE_AFTER_MS + Policy().move_timeout_ms),
-        (replace(MOVED, denied_term=MOVED.term), FORCE_DISASSOCIATE_AFTER_MS),
-        (replace(MOVED, interface_id=NODE.interface_id), FORCE_DISASSOCIATE_AFTER_MS),
-        (replace(MOVED, association_id=None), FORCE_DISASSOCIATE_AFTER_MS),
+        (MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS - 1),
+        (MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS + Policy().move_timeout_ms),
+        (replace(MOVING_ADDRESS, denied_term=MOVING_ADDRESS.term), FORCE_DISASSOCIATE_AFTER_MS),
+        (replace(MOVING_ADDRESS, interface_id=NODE.interface_id), FORCE_DISASSOCIATE_AFTER_MS),
+        (replace(MOVING_ADDRESS, association_id=None), FORCE_DISASSOCIATE_AFTER_MS),
     ],
-    ids=["may end soon", "every other try", "EC2 says no", "is there already", "is nowhere"],
+    ids=["too early", "alternate attempt", "denied", "already on target", "not associated"],
 )
-def test_it_stays_where_it_is_otherwise(address: Address, now_ms: int) -> None:
-    ec2 = Ec2()
+def test_address_is_not_disassociated_unless_all_conditions_are_met(
+    address: Address, now_ms: int
+) -> None:
+    ec2 = FakeProvider()
     with pytest.raises(Ec2Error, match="not now"):
         move(ec2, address, now_ms)
     assert ec2.calls == [f"to {NODE.interface_id}"]
 
 
-def test_what_somebody_got_meanwhile_is_not_taken(cluster: Cluster, local: Local) -> None:
-    """The shipped call at the embedded EC2; the next try may take it, if the grant still stands."""
+def test_associated_address_is_not_taken_without_reassociation(
+    cluster: Cluster, local: Local
+) -> None:
+    """This test runs the real provider against the AWS emulator.
+
+    The next attempt may take the address if the grant is still current.
+    """
     cluster.world.associate("n1")
     address = cluster.world.addresses["eip"]
-    there = (
+    target = (
         address.allocation_id,
         cluster.world.nodes["n2"].interface_id,
         cluster.world.nodes["n2"].private_ips[0],
     )
-    with pytest.raises(Ec2Error) as refused:
-        local.arbiter.providers[ELASTIC_IP].associate(*there, allow_reassociation=False)
-    assert (refused.value.code, refused.value.is_definite) == (ALREADY_ASSOCIATED, True)
-    assert not refused.value.is_denial
+    with pytest.raises(Ec2Error) as raised:
+        local.arbiter.providers[ELASTIC_IP].associate(*target, allow_reassociation=False)
+    assert (raised.value.code, raised.value.is_definite) == (ALREADY_ASSOCIATED, True)
+    assert not raised.value.is_denial
     assert cluster.world.holder() == "n1"
 
 
-@pytest.mark.parametrize("code", ["Unavailable", ""], ids=["EC2's own", "a front end's"])
-def test_a_server_error_is_no_refusal_whoever_gives_it(
+@pytest.mark.parametrize("code", ["Unavailable", ""], ids=["from EC2", "from a front end"])
+def test_server_error_is_not_a_denial(
     aws: EmbeddedAws, cluster: Cluster, local: Local, code: str
 ) -> None:
     local.settle_on_n1(cluster)
@@ -146,18 +157,21 @@ def test_a_server_error_is_no_refusal_whoever_gives_it(
     local.hear(local.n1_dies(cluster))
     address = cluster.address
     assert (address.phase, cluster.holder) == (Phase.MOVING, "n2")
-    assert address.denied_term != address.term, "EC2 never said no"
+    assert address.denied_term != address.term, "EC2 did not deny the call"
 
 
-KINDS = {
+FAILURE_KINDS = {
     "RequestLimitExceeded": FailureKind.THROTTLED,
     "UnauthorizedOperation": FailureKind.DENIED,
     "DeadlineTooNear": FailureKind.NOT_SENT,
 }
 
 
-class Outage:
-    """The embedded EC2 on that day; the first call meets something else."""
+class OutageProvider:
+    """A wrapper of the emulator's provider that fails to move any associated address.
+
+    If `first` is set, the next call fails with that error code instead.
+    """
 
     def __init__(self, real: FloatingIps, first: str) -> None:
         self.real, self.first = real, first
@@ -175,7 +189,7 @@ class Outage:
     ) -> str:
         if self.first:
             code, self.first = self.first, ""
-            raise Ec2Error(code, "not now", KINDS[code])
+            raise Ec2Error(code, "not now", FAILURE_KINDS[code])
         if self.real.locate(allocation_id) is not None:
             raise Ec2Error("Unavailable", "nothing that is associated is moved")
         return self.real.associate(
@@ -190,68 +204,74 @@ class Outage:
         self.taken_off += 1
         self.real.disassociate(association_id)
 
-    def dry_run(self, *_place: str, **_named: str) -> None:
-        raise AssertionError("a move does not rehearse")
+    def dry_run(self, *_args: str, **_kwargs: str) -> None:
+        raise AssertionError("A move must not make a dry run")
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         return self.real.locate(allocation_id, after_ms)
 
 
 @pytest.mark.parametrize("first", ["RequestLimitExceeded", "UnauthorizedOperation"])
-def test_what_ec2_said_at_first_does_not_bar_the_way_out(
+def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
     cluster: Cluster, local: Local, first: str
 ) -> None:
-    """With a zone everybody's addresses move at once, so the first call may well be throttled."""
+    """When an Availability Zone fails, many addresses move at once, so throttling is likely."""
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    ec2 = Outage(local.arbiter.providers[ELASTIC_IP], first)
+    ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first)
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(claim)
-    began_ms = local.now_ms
+    started_at_ms = local.now_ms
     while (
-        cluster.world.holder() != "n2" and local.now_ms - began_ms < 2 * FORCE_DISASSOCIATE_AFTER_MS
+        cluster.world.holder() != "n2"
+        and local.now_ms - started_at_ms < 2 * FORCE_DISASSOCIATE_AFTER_MS
     ):
         local.hear(cluster.claims("n2", state="started"), after_seconds=3)
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1)
 
 
-def test_a_throttled_move_is_tried_again_soon_and_never_takes_the_way_out(
+def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    claim, as_usual = local.n1_dies(cluster), local.arbiter
-    ec2 = Outage(as_usual.providers[ELASTIC_IP], "RequestLimitExceeded")
-    local.arbiter = replace(as_usual, providers={ELASTIC_IP: ec2})
+    claim, original_arbiter = local.n1_dies(cluster), local.arbiter
+    ec2 = OutageProvider(original_arbiter.providers[ELASTIC_IP], "RequestLimitExceeded")
+    local.arbiter = replace(original_arbiter, providers={ELASTIC_IP: ec2})
     local.hear(claim)
     local.wait(FORCE_DISASSOCIATE_AFTER_MS / 1000)
-    retry_seconds = as_usual.policy.retry_delay_ms / 1000
-    # A try for which no time was left says nothing about EC2.
+    retry_seconds = original_arbiter.policy.retry_delay_ms / 1000
+    # An attempt that was skipped for lack of time is no evidence of an outage.
     for code in ("RequestLimitExceeded", "DeadlineTooNear") * 6:
         ec2.first = code
         local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
-        assert not ec2.first, "it was tried"
+        assert not ec2.first, "The arbiter must have attempted the move"
     assert (cluster.world.holder(), ec2.taken_off) == ("n1", 0)
-    local.arbiter = as_usual
+    local.arbiter = original_arbiter
     local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
     assert (cluster.world.holder(), cluster.address.throttled) == ("n2", False)
 
 
-def test_a_call_without_an_answer_may_have_moved_it(cluster: Cluster, local: Local) -> None:
-    """EC2 may then refuse to put there what is there already: its documents do not say."""
+def test_forced_disassociation_completes_a_move_whose_response_was_lost(
+    cluster: Cluster, local: Local
+) -> None:
+    """The call without a response may have moved the address.
+
+    EC2 may then reject an association that already exists. Its documentation does not cover this.
+    """
     local.settle_on_n1(cluster)
-    ec2 = Unanswered(local.arbiter.providers[ELASTIC_IP])
+    ec2 = LostResponseProvider(local.arbiter.providers[ELASTIC_IP])
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.hear(local.n1_dies(cluster))
     ec2.loses_answers = False
     local.hear(
         cluster.claims("n2", state="started"), after_seconds=FORCE_DISASSOCIATE_AFTER_MS // 1000
     )
-    assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1), "this try was the way out"
+    assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1), "This attempt must disassociate"
     assert cluster.address.phase is Phase.SETTLED
 
 
-class Unanswered(Outage):
-    """Moves the address, and its answer is lost."""
+class LostResponseProvider(OutageProvider):
+    """A provider that moves the address but loses the response."""
 
     def __init__(self, real: FloatingIps) -> None:
         super().__init__(real, first="")

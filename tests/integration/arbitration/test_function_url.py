@@ -1,4 +1,4 @@
-"""Reports that come by the function's URL: who may send them, and what they are answered."""
+"""Tests for reports via the function URL: who may send them, and what the response contains."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from lab.embedded.runtime import Invocation
 
 
 class Keys:
-    """The credentials of one principal of the embedded AWS."""
+    """The credentials of one principal in the AWS emulator."""
 
     def __init__(self, cluster: Cluster, principal: str) -> None:
         self._keys = Credentials(*cluster.aws.credentials(principal))
@@ -35,13 +35,13 @@ def settings(cluster: Cluster) -> Settings:
     return Settings(region=cluster.aws.region, function_url=url)
 
 
-def call(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[str, Any]:
+def call_url(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[str, Any]:
     endpoint = Endpoint("lambda", "", settings(cluster), Keys(cluster, principal), Clock())
     return endpoint.call("", body)
 
 
-def tell(cluster: Cluster, report: NodeReport) -> ClusterStatus:
-    """As the agent does it; gives the state that it is answered."""
+def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
+    """Send a report as the agent does, and return the cluster status from the response."""
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
     exchange = Exchange(settings(cluster), Keys(cluster, node.principal), Clock())
     status = exchange.call_function(report)
@@ -49,27 +49,27 @@ def tell(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     return status
 
 
-def last(cluster: Cluster) -> Invocation:
+def last_invocation(cluster: Cluster) -> Invocation:
     return cluster.aws.functions.invocations[-1]
 
 
-def test_the_answer_is_the_state_that_the_table_has(cluster: Cluster) -> None:
+def test_response_contains_the_stored_state(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    answered = tell(cluster, cluster.stands_by("n2"))
-    assert answered == read_status(cluster.item())
-    assert answered.addresses["eip"].holder == cluster.instance("n1")
+    status = send_report(cluster, cluster.stands_by("n2"))
+    assert status == read_status(cluster.item())
+    assert status.addresses["eip"].holder == cluster.instance("n1")
 
 
-def test_a_claim_is_answered_with_its_grant_while_eventbridge_is_dead(cluster: Cluster) -> None:
+def test_response_to_a_claim_contains_the_grant_while_eventbridge_is_down(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.faults.set("blackhole", service="events")
-    tell(cluster, cluster.report("n1", cause="release", for_ms=0))
-    address = tell(cluster, cluster.claims("n2", lost=())).addresses["eip"]
+    send_report(cluster, cluster.report("n1", cause="release", for_ms=0))
+    address = send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"]
     assert (address.holder, address.phase) == (cluster.instance("n2"), "settled")
     assert cluster.world.holder() == "n2"
 
 
-def test_the_node_waits_for_the_answer_as_long_as_the_function_may_wait_for_ec2(
+def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
     cluster: Cluster,
 ) -> None:
     assert (
@@ -78,32 +78,32 @@ def test_the_node_waits_for_the_answer_as_long_as_the_function_may_wait_for_ec2(
     )
     cluster.settle_on_n1()
     cluster.aws.faults.set("slow", operation="AssociateAddress", seconds=2)
-    tell(cluster, cluster.report("n1", cause="release", for_ms=0))
-    assert tell(cluster, cluster.claims("n2", lost=())).addresses["eip"].phase == "settled"
+    send_report(cluster, cluster.report("n1", cause="release", for_ms=0))
+    assert send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"].phase == "settled"
 
 
-def test_a_report_that_came_by_eventbridge_before_is_answered_too(cluster: Cluster) -> None:
+def test_duplicate_of_an_eventbridge_report_also_gets_the_state(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     report = cluster.stands_by("n2")
     cluster.say(report)
     before = cluster.table()
-    assert tell(cluster, report) == read_status(cluster.item())
+    assert send_report(cluster, report) == read_status(cluster.item())
     assert cluster.table() == before
-    (line,) = lines(last(cluster))
-    assert (line["level"], line["reason"]) == ("INFO", "duplicate")
-    assert metrics(last(cluster)) == [("RejectedReports", "Reason", "duplicate", 1)]
+    (entry,) = lines(last_invocation(cluster))
+    assert (entry["level"], entry["reason"]) == ("INFO", "duplicate")
+    assert metrics(last_invocation(cluster)) == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
 @pytest.mark.parametrize("principal", ["n1", "operator"])
-def test_nobody_speaks_for_a_node_but_itself(cluster: Cluster, principal: str) -> None:
+def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, principal: str) -> None:
     cluster.settle_on_n1()
     before = cluster.table()
     forged = cluster.claims("n2", for_ms=60_000)
-    with pytest.raises(ExchangeError, match="identity") as refused:
-        call(cluster, forged.to_detail(), principal)
-    assert refused.value.kind == "refused"
+    with pytest.raises(ExchangeError, match="identity") as raised:
+        call_url(cluster, forged.to_detail(), principal)
+    assert raised.value.kind == "refused"
     assert cluster.table() == before
-    assert ("RejectedReports", "Stack", "eip-arbiter", 1) in metrics(last(cluster))
+    assert ("RejectedReports", "Stack", "eip-arbiter", 1) in metrics(last_invocation(cluster))
 
 
 @pytest.mark.parametrize(
@@ -116,29 +116,27 @@ def test_nobody_speaks_for_a_node_but_itself(cluster: Cluster, principal: str) -
         {"schema_version": 99},
     ],
 )
-def test_what_is_no_report_is_refused_with_its_reason(
-    cluster: Cluster, body: dict[str, Any]
-) -> None:
+def test_invalid_report_is_rejected_with_the_reason(cluster: Cluster, body: dict[str, Any]) -> None:
     cluster.settle_on_n1()
     before = cluster.table()
     with pytest.raises(ExchangeError, match=r"malformed|schema_version"):
-        call(cluster, body, "n1")
+        call_url(cluster, body, "n1")
     assert cluster.table() == before
 
 
-def test_an_old_report_is_refused_by_the_url_as_by_the_bus(cluster: Cluster) -> None:
+def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.say(cluster.stands_by("n2", incarnation=3, seq=7))
-    with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7") as refused:
-        call(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
-    assert refused.value.code is ErrorCode.REPORT_SUPERSEDED
+    with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7") as raised:
+        call_url(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
+    assert raised.value.code is ErrorCode.REPORT_SUPERSEDED
 
 
-def test_an_agent_reads_no_state_in_an_answer_without_one() -> None:
+def test_agent_reads_no_status_from_an_empty_response() -> None:
     assert status_in({}) is None
 
 
-def test_an_instance_of_another_account_is_nobody(cluster: Cluster) -> None:
+def test_caller_from_another_account_is_rejected(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     report = replace(cluster.claims("n2"), seq=900)
     session = cluster.aws.sessions["n2"]
@@ -149,6 +147,6 @@ def test_an_instance_of_another_account_is_nobody(cluster: Cluster) -> None:
         },
         "body": "{}",
     }
-    answer = cluster.aws.invoke("Arbitration", event).result
-    assert (answer["statusCode"], "identity" in answer["body"]) == (400, True)
+    response = cluster.aws.invoke("Arbitration", event).result
+    assert (response["statusCode"], "identity" in response["body"]) == (400, True)
     assert cluster.snapshot.nodes[report.instance_id].report.seq < 900  # type: ignore[union-attr]

@@ -1,4 +1,7 @@
-"""EC2's own events about instances: proof of a holder that goes, and nothing to anybody else."""
+"""Tests for EC2 instance state events.
+
+An event proves that a holder is stopping. It has no effect on the address for any other instance.
+"""
 
 from __future__ import annotations
 
@@ -17,40 +20,40 @@ from lab.embedded.runtime import Invocation
 pytestmark = pytest.mark.long
 
 
-def ec2_says(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
-    """Brings an instance into the last state; gives what heard of it, in the order of `states`."""
+def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
+    """Put an instance into the last of `states`, and return the invocation for each state."""
     instance = cluster.instance(node)
     cluster.aws.set_instance_state(instance, states[-1])
 
-    def about(state: str) -> Callable[[Any], bool]:
+    def is_event_for(state: str) -> Callable[[Any], bool]:
         return lambda payload: payload.get("detail") == {"instance-id": instance, "state": state}
 
-    return [cluster.invocations.wait(about(state))[0] for state in states]
+    return [cluster.invocations.wait(is_event_for(state))[0] for state in states]
 
 
 @pytest.mark.parametrize(
     "states", [("stopping", "stopped"), ("shutting-down", "terminated")], ids="-".join
 )
-def test_the_holders_instance_goes_and_the_claimant_gets_the_address_at_once(
+def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     aws: EmbeddedAws, cluster: Cluster, states: tuple[str, ...]
 ) -> None:
     cluster.settle_on_n1()
     waiting = cluster.say(cluster.keeps_claiming("n2"))
     assert rules(waiting) == ["R999"]
     since = aws.journal.now()
-    heard = ec2_says(cluster, "n1", *states)
-    assert [invocation.error for invocation in heard] == [None, None]
+    invocations = change_instance_state(cluster, "n1", *states)
+    assert [invocation.error for invocation in invocations] == [None, None]
     assert cluster.world.holder() == cluster.holder == "n2"
     assert (cluster.address.rule, cluster.address.term) == ("R060", 2)
     assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")].count(
         "AssociateAddress"
     ) == 1
-    (line,) = cluster.history("grant")[1:]
-    assert "EC2 reports that n1 is" in line["message"]["S"]
+    (entry,) = cluster.history("grant")[1:]
+    assert "EC2 reports that n1 is" in entry["message"]["S"]
 
 
-def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Cluster) -> None:
-    # EC2 does not say it again, and the claimant here would wait for the holder's silence.
+def test_state_event_is_retried_after_dynamodb_errors(aws: EmbeddedAws, cluster: Cluster) -> None:
+    # EC2 sends the event only once. Without it, n2 would have to wait for the holder to time out.
     cluster.settle_on_n1()
     cluster.say(cluster.keeps_claiming("n2"))
     aws.faults.set(
@@ -59,50 +62,52 @@ def test_ec2s_word_survives_errors_of_the_table(aws: EmbeddedAws, cluster: Clust
     instance = cluster.instance("n1")
     aws.set_instance_state(instance, "stopping")
     detail = {"instance-id": instance, "state": "stopping"}
-    heard = cluster.invocations.wait(lambda payload: payload.get("detail") == detail, count=3)
-    assert [invocation.error is None for invocation in heard] == [False, False, True]
+    invocations = cluster.invocations.wait(lambda payload: payload.get("detail") == detail, count=3)
+    assert [invocation.error is None for invocation in invocations] == [False, False, True]
     assert (cluster.holder, cluster.address.rule) == ("n2", "R060")
     assert dead_letters(aws) == []
 
 
 @pytest.mark.parametrize("minutes", [1, 3])
-def test_a_word_of_ec2_that_a_retry_brings_counts_for_a_node_that_has_been_silent_since(
+def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
     cluster: Cluster, local: Local, minutes: int
 ) -> None:
     local.settle_on_n1(cluster)
-    said_ms = local.now_ms
+    event_at_ms = local.now_ms
     local.wait(60 * minutes)
-    local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", said_ms)
+    local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
     local.hear(cluster.claims("n2"))
     assert (cluster.holder, cluster.address.rule) == ("n2", "R060")
 
 
-def test_a_word_of_ec2_that_a_retry_brings_is_void_for_a_node_that_runs(
+def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    said_ms = local.now_ms
+    event_at_ms = local.now_ms
     for _ in range(6):
         local.hear(cluster.runs("n1"), after_seconds=10)
-    local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", said_ms)
+    local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
     local.hear(cluster.claims("n2"))
     assert cluster.holder == "n1"
 
 
-def test_a_claim_after_ec2s_word_need_not_wait(aws: EmbeddedAws, cluster: Cluster) -> None:
+def test_claim_after_a_state_event_is_granted_immediately(
+    aws: EmbeddedAws, cluster: Cluster
+) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    ec2_says(cluster, "n1", "stopping", "stopped")
-    assert cluster.moves(since) == [], "nothing moves without a claim"
+    change_instance_state(cluster, "n1", "stopping", "stopped")
+    assert cluster.moves(since) == [], "The address must not move without a claim"
     assert rules(cluster.say(cluster.claims("n2"))) == ["R060", "R060"]
     assert cluster.world.holder() == "n2"
 
 
-def test_an_instance_that_no_cluster_knows_costs_one_read_and_changes_nothing(
+def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     before, since = cluster.table(), aws.journal.now()
-    stopping, stopped = ec2_says(cluster, "n1", "stopping", "stopped")
+    stopping, stopped = change_instance_state(cluster, "n1", "stopping", "stopped")
     assert (stopping.error, stopping.logs, stopped.error, stopped.logs) == (None, (), None, ())
     assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")] == [
         "GetItem",
@@ -111,7 +116,7 @@ def test_an_instance_that_no_cluster_knows_costs_one_read_and_changes_nothing(
     assert cluster.table() == before
 
 
-def test_an_agent_that_started_anew_voids_ec2s_word(cluster: Cluster, local: Local) -> None:
+def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopped", local.now_ms)
     local.hear(cluster.runs("n1", incarnation=2))
@@ -120,10 +125,10 @@ def test_an_agent_that_started_anew_voids_ec2s_word(cluster: Cluster, local: Loc
     assert cluster.world.holder() == "n1"
 
 
-def test_a_word_of_ec2_from_long_before_the_nodes_own_is_void(
+def test_state_event_from_long_before_the_last_report_is_ignored(
     cluster: Cluster, local: Local
 ) -> None:
-    # It may be about the node's life before its last start, whose new agent was heard already.
+    # The event may predate the instance's last start, after which the new agent already reported.
     local.settle_on_n1(cluster)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", local.now_ms - 31_000)
     local.hear(cluster.claims("n2"))
@@ -131,20 +136,20 @@ def test_a_word_of_ec2_from_long_before_the_nodes_own_is_void(
     assert cluster.holder == "n1"
 
 
-def test_an_older_word_of_ec2_does_not_replace_a_newer_one(cluster: Cluster, local: Local) -> None:
+def test_older_state_event_does_not_replace_a_newer_one(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     store, instance = local.arbiter.store, cluster.instance("n1")
     store.record_instance_state(instance, "terminated", local.now_ms)
     late = store.record_instance_state(instance, "shutting-down", local.now_ms - 1)
     assert late is not None
-    for snapshot in (late, cluster.snapshot):
-        evidence = snapshot.nodes[instance].ec2_event
+    for state in (late, cluster.snapshot):
+        evidence = state.nodes[instance].ec2_event
         assert evidence is not None
         assert evidence.state == "terminated"
 
 
-def settle_before_n3_is_there(cluster: Cluster, local: Local) -> None:
-    """n1 runs the resource, n2 stands by; n3 will be a successor of one, by the same name."""
+def settle_without_n3(cluster: Cluster, local: Local) -> None:
+    """Make n1 active and n2 a standby node. Later, n3 replaces one of them under the same name."""
     local.hear(cluster.claims("n1", lost=()))
     local.hear(cluster.stands_by("n2"))
     local.wait(0.001)
@@ -152,11 +157,11 @@ def settle_before_n3_is_there(cluster: Cluster, local: Local) -> None:
     local.forget()
 
 
-def test_a_successor_under_the_same_name_takes_over_and_its_predecessor_is_forgotten(
+def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
     new_cluster: Callable[[int], Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3)
-    settle_before_n3_is_there(cluster, local)
+    settle_without_n3(cluster, local)
     local.arbiter.on_instance_state(cluster.instance("n2"), "terminated", local.now_ms)
     local.hear(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
@@ -167,11 +172,11 @@ def test_a_successor_under_the_same_name_takes_over_and_its_predecessor_is_forgo
     assert status["addresses"][0]["active_node"] == "n2"
 
 
-def test_a_terminated_holder_is_not_forgotten_before_its_address_has_gone(
+def test_terminated_holder_is_not_removed_while_it_has_the_address(
     new_cluster: Callable[[int], Cluster], local: Local
 ) -> None:
     cluster = new_cluster(3)
-    settle_before_n3_is_there(cluster, local)
+    settle_without_n3(cluster, local)
     local.arbiter.on_instance_state(cluster.instance("n1"), "terminated", local.now_ms)
     local.hear(replace(cluster.stands_by("n3"), node_name="n1"))
     assert cluster.instance("n1") in cluster.snapshot.nodes

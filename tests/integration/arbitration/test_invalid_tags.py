@@ -1,4 +1,4 @@
-"""Tags that nobody can read are told and never taken for something else; facts are read again."""
+"""Tests that invalid tags are reported and never misinterpreted, and that EC2 data is refreshed."""
 
 from __future__ import annotations
 
@@ -21,42 +21,44 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
-def test_what_is_no_whole_number_is_told_with_its_value(value: str) -> None:
-    told = validate_address_tags({"eip-arbiter:private-ip-index": value})
-    assert told.endswith("not an integer from 0 to 999999")
-    assert ascii(value) in told
+def test_non_integer_tag_is_reported_with_its_value(value: str) -> None:
+    error = validate_address_tags({"eip-arbiter:private-ip-index": value})
+    assert error.endswith("not an integer from 0 to 999999")
+    assert ascii(value) in error
     assert "(using 0)" in validate_instance_tags(
         {"eip-arbiter:priority": value}, ("eni-a",), "eni-a"
     )
 
 
-def test_an_address_of_a_carrier_does_not_end_the_check_of_all_clusters() -> None:
+def test_carrier_ip_does_not_break_the_discovery_of_all_clusters() -> None:
     tags = [{"Key": TAG_CLUSTER, "Value": "web"}]
-    carriers = {"AllocationId": "eipalloc-1", "CarrierIp": "198.51.100.7", "Tags": tags}
-    client: Any = SimpleNamespace(describe_addresses=lambda **_: {"Addresses": [carriers]})
+    carrier_address = {"AllocationId": "eipalloc-1", "CarrierIp": "198.51.100.7", "Tags": tags}
+    client: Any = SimpleNamespace(describe_addresses=lambda **_: {"Addresses": [carrier_address]})
     (address,) = ElasticIpProvider(client).describe_tagged()["web"].addresses
     assert address.ip == "198.51.100.7"
 
 
 @pytest.mark.parametrize("value", ["", "0", "1", "014"])
-def test_whole_numbers_and_empty_values_are_well(value: str) -> None:
+def test_integer_and_empty_tag_values_are_valid(value: str) -> None:
     assert validate_address_tags({"eip-arbiter:private-ip-index": value}) == ""
     assert validate_instance_tags({"eip-arbiter:priority": value}, ("eni-a",), "eni-a") == ""
 
 
-def test_other_tags_are_told_as_well() -> None:
+def test_invalid_interface_nofailover_and_resource_tags_are_reported() -> None:
     interfaces = ("eni-a", "eni-b")
     assert validate_instance_tags({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
-    gone = validate_instance_tags({"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a")
-    assert gone == (
+    interface_error = validate_instance_tags(
+        {"eip-arbiter:interface": "eni-gone"}, interfaces, "eni-a"
+    )
+    assert interface_error == (
         "tag eip-arbiter:interface is 'eni-gone', which is not attached to the instance"
         " (using eni-a)"
     )
     for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
         assert validate_instance_tags({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
-    ture = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
+    typo_error = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
     assert (
-        ture
+        typo_error
         == "tag eip-arbiter:nofailover is 'ture', which is neither true nor false (using false)"
     )
     assert "not a valid resource name" in validate_address_tags({"eip-arbiter:resource": "a b"})
@@ -77,7 +79,7 @@ def tag(ec2: Any, resource: str, name: str, value: str) -> None:
     ec2.create_tags(Resources=[resource], Tags=[{"Key": f"eip-arbiter:{name}", "Value": value}])
 
 
-def allocation(cluster: Cluster) -> str:
+def allocation_id(cluster: Cluster) -> str:
     return cluster.world.addresses["eip"].allocation_id
 
 
@@ -85,37 +87,39 @@ def node(cluster: Cluster, name: str) -> Node:
     return cluster.snapshot.nodes[cluster.instance(name)]
 
 
-def ill(local: Local, cluster: Cluster) -> str:
-    """What the doctor complains about."""
-    answer = local.query("doctor", cluster)
-    return "" if answer["outcome"] == "ok" else str(answer["message"])
+def doctor_problems(local: Local, cluster: Cluster) -> str:
+    """Return the doctor's message, or an empty string if the doctor finds no problem."""
+    response = local.query("doctor", cluster)
+    return "" if response["outcome"] == "ok" else str(response["message"])
 
 
-class TestAnAddress:
+class TestAddressTags:
     @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
-    def test_whose_index_is_nonsense_stays_where_it_is_and_is_told(
+    def test_invalid_index_tag_is_reported_and_leaves_the_address_unchanged(
         self, ec2: Any, watched: Watched, cluster: Cluster, value: str
     ) -> None:
         before = cluster.address
-        tag(ec2, allocation(cluster), "private-ip-index", value)
+        tag(ec2, allocation_id(cluster), "private-ip-index", value)
         for _ in range(2):
             watched.local.wait(120)
             watched.calm()
             watched.look(1)
         assert cluster.address == before
         assert f"tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
-        assert [each.detail["kind"] for each in watched.heard.said] == ["tags"], "people are told"
-        assert "not an integer from 0 to 999999" in ill(watched.local, cluster)
-        tag(ec2, allocation(cluster), "private-ip-index", "0")
+        assert [event.detail["kind"] for event in watched.heard.said] == ["tags"], (
+            "Expected an alert"
+        )
+        assert "not an integer from 0 to 999999" in doctor_problems(watched.local, cluster)
+        tag(ec2, allocation_id(cluster), "private-ip-index", "0")
         watched.calm()
         watched.look(1)
         assert watched.problems == ""
 
-    def test_whose_service_is_to_wait_for_it_is_registered_so(
+    def test_require_address_tag_is_stored(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
         assert not cluster.address.require_address
-        tag(ec2, allocation(cluster), "require-address", "true")
+        tag(ec2, allocation_id(cluster), "require-address", "true")
         watched.calm()
         watched.look()
         assert cluster.address.require_address
@@ -124,22 +128,22 @@ class TestAnAddress:
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
         for value in ("true", "ture"):
-            tag(ec2, allocation(cluster), "require-address", value)
+            tag(ec2, allocation_id(cluster), "require-address", value)
             watched.calm()
             watched.look(1)
             assert cluster.address.require_address
         assert "eip-arbiter:require-address is 'ture'" in watched.problems
 
-    def test_that_no_cluster_has_yet_is_refused_with_the_reason(
+    def test_first_report_is_rejected_with_the_reason_if_the_index_tag_is_invalid(
         self, ec2: Any, cluster: Cluster, local: Local
     ) -> None:
-        tag(ec2, allocation(cluster), "private-ip-index", "one")
+        tag(ec2, allocation_id(cluster), "private-ip-index", "one")
         with pytest.raises(
             ReportRejected, match="private-ip-index is 'one', which is not an integer"
         ):
             local.hear(cluster.claims("n1", lost=()))
 
-    def test_that_is_new_beside_a_good_one_waits(
+    def test_additional_address_with_an_invalid_tag_is_not_registered(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
         other = ec2.allocate_address(Domain="vpc")["AllocationId"]
@@ -152,7 +156,7 @@ class TestAnAddress:
         assert "private-ip-index is 'second'" in watched.problems
         assert TAG_CLUSTER not in watched.problems
 
-    def test_stays_on_its_private_ip_if_agents_restart_after_its_index_tag_changes(
+    def test_address_keeps_its_private_ip_if_agents_restart_after_the_index_tag_changes(
         self, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
         for name in ("n1", "n2"):
@@ -160,55 +164,57 @@ class TestAnAddress:
             ec2.assign_private_ip_addresses(
                 NetworkInterfaceId=interface, SecondaryPrivateIpAddressCount=1
             )
-        tag(ec2, allocation(cluster), "private-ip-index", "1")
+        tag(ec2, allocation_id(cluster), "private-ip-index", "1")
         for incarnation in (2, 3):
             watched.local.hear(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
             watched.local.hear(cluster.stands_by("n2", incarnation=incarnation))
         assert cluster.address.private_ip_index == 0
-        (place,) = ec2.describe_addresses(AllocationIds=[allocation(cluster)])["Addresses"]
-        assert place["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
+        (description,) = ec2.describe_addresses(AllocationIds=[allocation_id(cluster)])["Addresses"]
+        assert description["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
 
 
-class TestANode:
-    def test_whose_interface_tag_names_none_is_told_in_log_state_and_doctor(
+class TestNodeTags:
+    def test_invalid_interface_tag_is_reported_in_the_log_the_state_and_the_doctor(
         self, aws: EmbeddedAws, ec2: Any, watched: Watched, cluster: Cluster
     ) -> None:
         before = node(cluster, "n2")
         tag(ec2, before.instance_id, "interface", "eni-gone")
         watched.calm()
         watched.look(1)
-        says = f"'eni-gone', which is not attached to the instance (using {before.interface_id})"
-        assert says in str(watched.local.told)
-        assert says in node(cluster, "n2").tag_errors
-        fact = "n2 has an invalid tag. Tag eip-arbiter:interface is"
-        assert f"{fact} {says}" in ill(watched.local, cluster)
+        expected = (
+            f"'eni-gone', which is not attached to the instance (using {before.interface_id})"
+        )
+        assert expected in str(watched.local.told)
+        assert expected in node(cluster, "n2").tag_errors
+        prefix = "n2 has an invalid tag. Tag eip-arbiter:interface is"
+        assert f"{prefix} {expected}" in doctor_problems(watched.local, cluster)
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
-        assert says in read_status(item).nodes[before.instance_id].tag_errors, (
-            "what its agent reads"
+        assert expected in read_status(item).nodes[before.instance_id].tag_errors, (
+            "The agent must be able to read the error"
         )
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
         watched.look(1)
         assert node(cluster, "n2").tag_errors == ""
 
-    def test_that_claims_without_its_private_address_is_looked_at_again(
+    def test_claimant_without_the_private_ip_is_looked_up_again(
         self, ec2: Any, local: Local, cluster: Cluster
     ) -> None:
-        """The secondary private address moves to a node right before its resource starts there."""
+        """The secondary private IP moves to a node just before the resource starts there."""
         n1, n2 = cluster.world.nodes["n1"], cluster.world.nodes["n2"]
-        floating = n1.private_ips[0].rpartition(".")[0] + ".77"
+        secondary_ip = n1.private_ips[0].rpartition(".")[0] + ".77"
 
         def assign(interface: str) -> None:
             ec2.assign_private_ip_addresses(
                 NetworkInterfaceId=interface,
-                PrivateIpAddresses=[floating],
+                PrivateIpAddresses=[secondary_ip],
                 AllowReassignment=True,
             )
 
         assign(n1.interface_id)
-        tag(ec2, allocation(cluster), "private-ip-index", "1")
+        tag(ec2, allocation_id(cluster), "private-ip-index", "1")
         local.hear(cluster.claims("n1", lost=()))
         local.hear(cluster.stands_by("n2"))
         local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
@@ -216,12 +222,12 @@ class TestANode:
         # The wait resets the Describe backoff that began when n2 registered.
         local.hear(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=600)
         ec2.unassign_private_ip_addresses(
-            NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[floating]
+            NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         local.hear(cluster.claims("n2", lost=()), after_seconds=1)
-        assert cluster.holder != "n2", "the address is not there"
+        assert cluster.holder != "n2", "n2 does not have the private IP yet"
         ec2.assign_private_ip_addresses(
-            NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[floating]
+            NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         for _ in range(30):
             local.hear(cluster.claims("n2", lost=()), after_seconds=0.25)

@@ -1,4 +1,8 @@
-"""Members are instances that have met: n1 and n2 have, and n3 only has the tag."""
+"""Tests for cluster membership.
+
+Instances become members when they see each other in Corosync. In these tests, n1 and n2 are
+members, and n3 only has the cluster's tag.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +20,18 @@ from support.local_reconciler import Watched
 
 @pytest.fixture
 def cluster(new_cluster: Callable[..., Cluster], local: Local) -> Cluster:
-    made = new_cluster(nodes=3)
-    local.hear(made.claims("n1", lost=()))
-    local.hear(made.stands_by("n2"))
-    local.hear(made.runs("n1", peers=(made.instance("n2"),)), after_seconds=30)
-    return made
+    created = new_cluster(nodes=3)
+    local.hear(created.claims("n1", lost=()))
+    local.hear(created.stands_by("n2"))
+    local.hear(created.runs("n1", peers=(created.instance("n2"),)), after_seconds=30)
+    return created
 
 
-def n3_claims(cluster: Cluster, local: Local, seconds: int, **more: Any) -> None:
-    """As a copy of n2 would: it has lost n1, and starts the resource."""
+def n3_claims(cluster: Cluster, local: Local, seconds: int, **overrides: Any) -> None:
+    """Send one claim per second from n3, which acts as a clone of n2 that cannot reach n1."""
     for second in range(seconds):
-        starts = {"eip": ResourceState("starting", 1000 * second, claim=0)}
-        report = cluster.claims("n3", resources=starts, corosync_cluster="drill", **more)
+        resources = {"eip": ResourceState("starting", 1000 * second, claim=0)}
+        report = cluster.claims("n3", resources=resources, corosync_cluster="drill", **overrides)
         local.hear(replace(report, node_name="n2"), after_seconds=1)
 
 
@@ -36,7 +40,7 @@ def terminate(cluster: Cluster, local: Local, node: str) -> None:
 
 
 @pytest.mark.parametrize("n1", ["is silent", "stops", "is terminated"])
-def test_a_stranger_is_refused_and_the_standby_served(
+def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
     cluster: Cluster, local: Local, n1: str
 ) -> None:
     if n1 == "stops":
@@ -51,7 +55,7 @@ def test_a_stranger_is_refused_and_the_standby_served(
     assert cluster.world.holder() == "n2"
 
 
-def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
+def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
     cluster: Cluster, local: Local
 ) -> None:
     watched = Watched(local, cluster)
@@ -60,13 +64,13 @@ def test_people_hear_of_a_stranger_once_and_see_it_while_it_stays(
         watched.calm()
         n3_claims(cluster, local, 2)
         watched.look(1)
-    (told,) = [each.detail for each in watched.heard.said]
-    assert told["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
-    assert told["details"].startswith("It is in the Corosync cluster drill")
-    assert told["message"] in local.operate({"action": "doctor", "cluster": cluster.id})["message"]
+    (alert,) = [item.detail for item in watched.heard.said]
+    assert alert["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
+    assert alert["details"].startswith("It is in the Corosync cluster drill")
+    assert alert["message"] in local.operate({"action": "doctor", "cluster": cluster.id})["message"]
 
 
-def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_its_promise(
+def test_unconfirmed_node_gets_the_address_only_after_the_holder_misses_its_deadline(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.runs("n1", next_report_within_ms=10_000))
@@ -76,7 +80,7 @@ def test_its_own_word_gets_a_node_the_address_only_once_the_holder_has_broken_it
     assert cluster.world.holder() == "n3"
 
 
-def test_a_replacement_that_met_only_the_standby_is_a_member(
+def test_replacement_that_only_the_standby_node_has_seen_is_a_member(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n3", corosync_cluster="web"))
@@ -86,7 +90,7 @@ def test_a_replacement_that_met_only_the_standby_is_a_member(
     assert cluster.world.holder() == "n3"
 
 
-def test_the_cluster_begins_again_when_all_members_are_terminated(
+def test_new_node_gets_the_address_after_all_members_are_terminated(
     cluster: Cluster, local: Local
 ) -> None:
     n3_claims(cluster, local, 4)
@@ -96,52 +100,56 @@ def test_the_cluster_begins_again_when_all_members_are_terminated(
     assert cluster.world.holder() == "n3"
 
 
-def test_a_new_node_has_ec2_asked_about_members_that_went_without_an_event(
+def test_new_node_triggers_a_lookup_of_members_that_disappeared_without_an_event(
     cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inventory, n3 = local.arbiter.inventory, cluster.instance("n3")
-    left = {n3: inventory.describe_node(n3)}
-    monkeypatch.setattr(type(inventory), "describe_node", lambda _, instance: left.get(instance))
+    remaining = {n3: inventory.describe_node(n3)}
+    monkeypatch.setattr(
+        type(inventory), "describe_node", lambda _, instance: remaining.get(instance)
+    )
     local.wait(60)
     n3_claims(cluster, local, 5)
     assert cluster.world.holder() == "n3"
 
 
-def test_members_that_lose_their_tags_do_not_open_the_cluster(
+def test_unverified_instance_is_still_refused_after_members_lose_their_tags(
     cluster: Cluster, local: Local
 ) -> None:
-    both = [cluster.instance("n1"), cluster.instance("n2")]
+    instance_ids = [cluster.instance("n1"), cluster.instance("n2")]
     ec2 = cluster.aws.client("ec2", "lab")
-    ec2.delete_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster"}])
+    ec2.delete_tags(Resources=instance_ids, Tags=[{"Key": "eip-arbiter:cluster"}])
     local.arbiter.discovery.sync_nodes(cluster.snapshot, {})
     n3_claims(cluster, local, 14)
     assert cluster.world.holder() == "n1"
 
 
-def test_its_own_word_gets_a_node_nothing_while_a_standby_knows_nothing_of_it(
+def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n2"))
     local.hear(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
-    planned = local.operate({"action": "plan", "cluster": cluster.id, "node": "n1"})
-    assert "no member has confirmed that" in str(planned["addresses"][0]["reasons"])
+    plan = local.operate({"action": "plan", "cluster": cluster.id, "node": "n1"})
+    assert "no member has confirmed that" in str(plan["addresses"][0]["reasons"])
     local.hear(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
 
-def test_a_member_that_is_renamed_takes_over(cluster: Cluster, local: Local) -> None:
+def test_renamed_member_takes_over(cluster: Cluster, local: Local) -> None:
     local.hear(cluster.stands_by("n1"))
     local.hear(replace(cluster.claims("n2", lost=()), node_name="web-2"))
     assert cluster.world.holder() == "n2"
 
 
 def tag_for_another_cluster(cluster: Cluster, local: Local, name: str = "other") -> None:
-    both = [cluster.instance("n1"), cluster.instance("n2")]
-    local.ec2.create_tags(Resources=both, Tags=[{"Key": "eip-arbiter:cluster", "Value": name}])
+    instance_ids = [cluster.instance("n1"), cluster.instance("n2")]
+    local.ec2.create_tags(
+        Resources=instance_ids, Tags=[{"Key": "eip-arbiter:cluster", "Value": name}]
+    )
 
 
-def test_a_wrong_tag_takes_no_address_from_a_member_that_reports(
+def test_wrong_tag_does_not_take_the_address_from_a_member_that_reports(
     cluster: Cluster, local: Local
 ) -> None:
     tag_for_another_cluster(cluster, local)
@@ -150,13 +158,15 @@ def test_a_wrong_tag_takes_no_address_from_a_member_that_reports(
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
 
-def test_members_that_have_gone_to_another_cluster_keep_no_new_node_out(
+def test_members_that_joined_another_cluster_do_not_block_a_new_node(
     cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     other = new_cluster()
     tag_for_another_cluster(cluster, local, other.id)
     Watched(local, cluster).look(120)
-    assert cluster.snapshot.membership.members, "the tag alone may be a mistake"
+    assert cluster.snapshot.membership.members, (
+        "A tag alone may be a mistake and must remove no member"
+    )
     for node in ("n1", "n2"):
         local.hear(replace(cluster.stands_by(node), cluster_id=other.id))
     assert not cluster.snapshot.membership.members
@@ -164,14 +174,16 @@ def test_members_that_have_gone_to_another_cluster_keep_no_new_node_out(
     assert cluster.world.holder() == "n3"
 
 
-def test_a_node_that_has_yet_to_learn_whom_it_has_joined_is_not_told_as_a_stranger(
+def test_joining_node_without_known_peers_is_not_listed_as_unverified(
     cluster: Cluster, local: Local
 ) -> None:
     local.hear(cluster.stands_by("n3", corosync_cluster="web"))
     assert not cluster.snapshot.membership.unverified
 
 
-def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) -> None:
+def test_forced_failover_request_makes_the_clone_the_only_member(
+    cluster: Cluster, local: Local
+) -> None:
     n3_claims(cluster, local, 1)
     local.order(cluster, cluster.instance("n3"), force=True)
     n3_claims(cluster, local, 2)
@@ -183,18 +195,16 @@ def test_an_order_makes_the_copy_the_original(cluster: Cluster, local: Local) ->
     assert cluster.snapshot.membership.members == (cluster.instance("n3"),)
 
 
-def test_a_forgotten_node_keeps_no_new_one_out(cluster: Cluster, local: Local) -> None:
+def test_removed_node_does_not_block_a_new_node(cluster: Cluster, local: Local) -> None:
     local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
     terminate(cluster, local, "n1")
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"
 
 
-def test_a_node_without_pacemaker_is_listed_though_nobody_has_met_it(
-    cluster: Cluster, local: Local
-) -> None:
+def test_node_without_pacemaker_is_listed_as_unverified(cluster: Cluster, local: Local) -> None:
     local.hear(cluster.stands_by("n3"))
     problems = local.operate({"action": "status", "cluster": cluster.id})["problems"]
-    assert [each["subject"] for each in problems if each["kind"] == "unverified"] == [
+    assert [item["subject"] for item in problems if item["kind"] == "unverified"] == [
         cluster.instance("n3")
     ]

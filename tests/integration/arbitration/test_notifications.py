@@ -1,4 +1,4 @@
-"""What is told on the bus and to people, and that telling never hurts a move."""
+"""Tests for the events and notifications about moves, whose failure must never affect a move."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ Event = dict[str, Any]
 
 @pytest.fixture(scope="module")
 def bus(running: EmbeddedAws) -> list[Event]:
-    """All that the control plane announces, as it is accepted by the bus."""
-    heard: list[Event] = []
+    """Collect every event from the control plane that the event bus accepts."""
+    events: list[Event] = []
 
     def listen(_bus: str, event: Event) -> None:
         if event["detail-type"] != DETAIL_TYPE and event["source"] == SOURCE:
-            heard.append(event)
+            events.append(event)
 
     running.events.subscribe(listen)
-    return heard
+    return events
 
 
-def told(bus: list[Event], cluster: Cluster, kind: str = "") -> list[Event]:
-    """The details of what was announced about a cluster, each checked against its schema."""
+def published_details(bus: list[Event], cluster: Cluster, kind: str = "") -> list[Event]:
+    """Return the details of a cluster's events, after validating each against its schema."""
     found = [event for event in bus if event["detail"].get("cluster_id") == cluster.id]
     for event in found:
         name = f"{event['detail-type'].lower().replace(' ', '-')}.schema.json"
@@ -46,13 +46,13 @@ def told(bus: list[Event], cluster: Cluster, kind: str = "") -> list[Event]:
 
 
 @pytest.fixture
-def talking(aws: EmbeddedAws, local: Local) -> Local:
-    """The arbiter in this process, with a bus."""
+def publishing(aws: EmbeddedAws, local: Local) -> Local:
+    """Return the in-process arbiter, configured to publish events."""
     local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
     return local
 
 
-def test_a_move_is_told_once_after_it_settled(
+def test_move_is_published_once_after_it_settles(
     aws: EmbeddedAws, cluster: Cluster, bus: list[Event]
 ) -> None:
     cluster.settle_on_n1()
@@ -60,7 +60,7 @@ def test_a_move_is_told_once_after_it_settled(
     cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
     cluster.say(cluster.claims("n2", lost=()))
     cluster.say(cluster.runs("n2"))
-    (moved,) = told(bus, cluster)
+    (moved,) = published_details(bus, cluster)
     assert (moved["from"]["node"], moved["active_node"]["node"], moved["rule"]) == (
         "n1",
         "n2",
@@ -70,35 +70,37 @@ def test_a_move_is_told_once_after_it_settled(
     assert moved["message"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert moved["details"] == "Reason: n1 is not running the resource."
     operations = [call.operation for call in cluster.calls(since)]
-    assert operations[-3:] == ["PutEvents", "Publish", "UpdateItem"], "before n2's next word"
+    assert operations[-3:] == ["PutEvents", "Publish", "UpdateItem"], (
+        "The notification must be sent before the next report of n2"
+    )
     assert operations.count("PutEvents") == 1
 
 
-def test_a_holder_that_denies_its_address_has_not_moved_it(
-    cluster: Cluster, talking: Local, bus: list[Event]
+def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
+    cluster: Cluster, publishing: Local, bus: list[Event]
 ) -> None:
-    talking.settle_on_n1(cluster)
+    publishing.settle_on_n1(cluster)
     for _ in range(4):
-        talking.hear(cluster.runs("n1", public_ips=()), after_seconds=20)
+        publishing.hear(cluster.runs("n1", public_ips=()), after_seconds=20)
     assert (cluster.address.rule, cluster.world.holder()) == ("R080", "n1")
-    assert told(bus, cluster) == []
-    assert "Moves" not in talking.told.of("count")
+    assert published_details(bus, cluster) == []
+    assert "Moves" not in publishing.told.of("count")
 
 
-def test_a_move_whose_reply_was_lost_is_told_though_it_is_found_done(
-    aws: EmbeddedAws, cluster: Cluster, talking: Local, bus: list[Event]
+def test_move_is_published_even_if_the_ec2_response_was_lost(
+    aws: EmbeddedAws, cluster: Cluster, publishing: Local, bus: list[Event]
 ) -> None:
-    talking.settle_on_n1(cluster)
+    publishing.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
-    talking.hear(cluster.report("n1", cause="release"))
-    talking.hear(cluster.claims("n2", lost=()))
-    talking.hear(cluster.claims("n2", lost=()), after_seconds=11)
-    (moved,) = told(bus, cluster, "Address Moved")
+    publishing.hear(cluster.report("n1", cause="release"))
+    publishing.hear(cluster.claims("n2", lost=()))
+    publishing.hear(cluster.claims("n2", lost=()), after_seconds=11)
+    (moved,) = published_details(bus, cluster, "Address Moved")
     assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
 
 
-class TestWhenTheBusIsAway:
-    def test_the_move_is_made_and_what_was_not_told_is_counted_and_logged_in_full(
+class TestEventBusUnavailable:
+    def test_move_completes_and_the_lost_event_is_counted_and_logged_in_full(
         self, aws: EmbeddedAws, cluster: Cluster, bus: list[Event]
     ) -> None:
         cluster.settle_on_n1()
@@ -107,19 +109,19 @@ class TestWhenTheBusIsAway:
         granted = cluster.say(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
         assert cluster.address.phase.value == "settled"
-        assert told(bus, cluster) == []
-        (line,) = lines(granted, "ERROR")
-        assert line["message"] == "Notification was not sent"
-        assert line["event_type"] == "Address Moved"
-        assert line["error"]
-        assert line["event_detail"]["message"].endswith("moved from n1 to n2.")
+        assert published_details(bus, cluster) == []
+        (entry,) = lines(granted, "ERROR")
+        assert entry["message"] == "Notification was not sent"
+        assert entry["event_type"] == "Address Moved"
+        assert entry["error"]
+        assert entry["event_detail"]["message"].endswith("moved from n1 to n2.")
         counted = [found for found in metrics(granted) if found[0] == "EventsLost"]
         assert counted == [
             ("EventsLost", "Cluster", cluster.id, 1),
             ("EventsLost", "Stack", "eip-arbiter", 1),
         ]
 
-    def test_a_bus_that_swallows_everything_leaves_the_invocation_in_time(
+    def test_invocation_finishes_in_time_if_eventbridge_does_not_respond(
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
@@ -128,7 +130,7 @@ class TestWhenTheBusIsAway:
         granted = cluster.say(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
-    def test_an_entry_that_eventbridge_refuses_is_counted_too(
+    def test_entry_that_eventbridge_rejects_is_counted_as_lost(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
@@ -141,17 +143,17 @@ class TestWhenTheBusIsAway:
         assert "NotAuthorizedForSource" in str(local.told)
 
 
-def test_two_addresses_that_move_at_once_are_told_after_both_have_settled(
-    aws: EmbeddedAws, new_cluster: Any, talking: Local, bus: list[Event]
+def test_simultaneous_moves_are_published_after_both_have_settled(
+    aws: EmbeddedAws, new_cluster: Any, publishing: Local, bus: list[Event]
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
-    both = {
+    overrides = {
         "resources": {name: ResourceState("started", 0) for name in ("eip", "vip")},
         "awaiting": ("eip", "vip"),
     }
     since = aws.journal.now()
-    talking.hear(cluster.claims("n1", lost=(), **both))
+    publishing.hear(cluster.claims("n1", lost=(), **overrides))
     operations = [call.operation for call in cluster.calls(since, "local")]
     assert operations.count("AssociateAddress") == 2
     assert operations[-4:] == ["PutEvents", "Publish"] * 2
-    assert sorted(moved["resource"] for moved in told(bus, cluster)) == ["eip", "vip"]
+    assert sorted(moved["resource"] for moved in published_details(bus, cluster)) == ["eip", "vip"]

@@ -1,4 +1,4 @@
-"""The third vote with the table and the operator's verbs, at the embedded AWS."""
+"""Tests for the quorum device with the state table and operator commands in the AWS emulator."""
 
 from __future__ import annotations
 
@@ -9,15 +9,17 @@ from eip_contract.vote import KEPT, LENT, REFUSED, Ballot
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
 
-ALONE = Ballot(12, 8)
+PARTITIONED = Ballot(12, 8)
 
 
-def told(cluster: Cluster, node: str) -> str:
-    """As the node reads it."""
+def vote_state(cluster: Cluster, node: str) -> str:
+    """Return the state of a node's vote as the node reads it from the table."""
     return read_status(cluster.item()).votes[cluster.instance(node)].state
 
 
-def test_without_it_the_state_has_not_a_byte_of_it(cluster: Cluster, local: Local) -> None:
+def test_state_has_no_vote_attributes_without_a_quorum_device(
+    cluster: Cluster, local: Local
+) -> None:
     local.settle_on_n1(cluster)
     local.hear(local.n1_dies(cluster))
     item = cluster.item()
@@ -26,27 +28,29 @@ def test_without_it_the_state_has_not_a_byte_of_it(cluster: Cluster, local: Loca
     assert not any(BALLOT in report["M"] for report in item[REPORTS]["M"].values())
 
 
-def test_a_node_that_may_cast_the_vote_is_not_forgotten(cluster: Cluster, local: Local) -> None:
+def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE))
+    local.hear(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED))
     with pytest.raises(RefusedError, match="n1 has the quorum device's vote"):
         local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n1"})
 
 
-def test_a_kept_vote_leaves_a_silent_node_by_a_forced_order(cluster: Cluster, local: Local) -> None:
-    def n2_asks() -> None:
-        local.hear(cluster.stands_by("n2", lost=("n1",), ballot=ALONE))
+def test_forced_failover_request_takes_a_kept_vote_from_an_unreachable_node(
+    cluster: Cluster, local: Local
+) -> None:
+    def request_vote_for_n2() -> None:
+        local.hear(cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED))
 
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=ALONE._replace(keeps_vote=True)))
+    local.hear(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED._replace(keeps_vote=True)))
     local.wait(600)
-    n2_asks()
-    assert (told(cluster, "n1"), told(cluster, "n2")) == (LENT, REFUSED)
+    request_vote_for_n2()
+    assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (LENT, REFUSED)
     with pytest.raises(
         RefusedError, match="n2 cannot reach n1, which has the quorum device's vote"
     ):
         local.order(cluster, wait_seconds=0)
     assert local.order(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
-    assert told(cluster, "n2") == KEPT
-    lines = local.operate({"action": "history", "cluster": cluster.id})["entries"]
-    assert lines[0]["message"] == "n2 gets the quorum device's vote: an operator requested it"
+    assert vote_state(cluster, "n2") == KEPT
+    entries = local.operate({"action": "history", "cluster": cluster.id})["entries"]
+    assert entries[0]["message"] == "n2 gets the quorum device's vote: an operator requested it"

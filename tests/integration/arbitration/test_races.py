@@ -1,4 +1,7 @@
-"""Arbiters at work at the same time: one grant a term, one call at EC2, and losers that say so."""
+"""Tests for concurrent invocations of the arbiter.
+
+Each term has one grant and one EC2 call, and each invocation that loses a race logs that it lost.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +22,11 @@ from support.local_arbiter import Local
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
 
-LOST = "Decision superseded by a newer state"
+SUPERSEDED = "Decision superseded by a newer state"
 
 
-class AtOnce:
-    """A store whose callers all wait for each other before one of its methods."""
+class BarrierStore:
+    """A store whose callers wait for each other at a barrier before they call one method."""
 
     def __init__(self, store: Any, method: str, barrier: threading.Barrier) -> None:
         self._store, self._method, self._barrier = store, method, barrier
@@ -34,27 +37,31 @@ class AtOnce:
         return getattr(self._store, name)
 
 
-def all_at_once(local: Local, method: str, works: list[Callable[[Arbiter], object]]) -> list[Told]:
-    """Runs each work with an arbiter of its own; gives what each was told."""
-    barrier, told = threading.Barrier(len(works)), [Told() for _ in works]
-    store = AtOnce(local.arbiter.store, method, barrier)
+def run_concurrently(
+    local: Local, method: str, tasks: list[Callable[[Arbiter], object]]
+) -> list[Told]:
+    """Run the tasks concurrently, each with its own arbiter, and return the telemetry of each."""
+    barrier, telemetries = threading.Barrier(len(tasks)), [Told() for _ in tasks]
+    store = BarrierStore(local.arbiter.store, method, barrier)
     threads = [
-        threading.Thread(target=work, args=(replace(local.arbiter, store=store, telemetry=mine),))
-        for work, mine in zip(works, told, strict=True)
+        threading.Thread(
+            target=task, args=(replace(local.arbiter, store=store, telemetry=telemetry),)
+        )
+        for task, telemetry in zip(tasks, telemetries, strict=True)
     ]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(30)
-    return told
+    return telemetries
 
 
-def assert_one_grant(cluster: Cluster, told: list[Told], since: float) -> None:
-    """One of them granted and moved, with one EC2 call; each other one said that it did not."""
-    winners = [mine for mine in told if mine.of("count")]
-    assert [mine.of("count") for mine in winners] == [["Moves", "MoveTime"]]
-    for loser in told:
-        assert loser in winners or (loser.of("kept") == ["R070"] and LOST in str(loser))
+def assert_one_grant(cluster: Cluster, telemetries: list[Told], since: float) -> None:
+    """Assert that one arbiter granted and made one EC2 call, and that the others logged a loss."""
+    winners = [telemetry for telemetry in telemetries if telemetry.of("count")]
+    assert [telemetry.of("count") for telemetry in winners] == [["Moves", "MoveTime"]]
+    for loser in telemetries:
+        assert loser in winners or (loser.of("kept") == ["R070"] and SUPERSEDED in str(loser))
     calls = cluster.aws.journal.calls(since=since, service="ec2")
     assert [call.operation for call in calls] == ["AssociateAddress"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
@@ -62,26 +69,26 @@ def assert_one_grant(cluster: Cluster, told: list[Told], since: float) -> None:
     assert cluster.world.holder() == cluster.holder
 
 
-def recorded(local: Local, report: Any) -> ClusterState:
+def record_report(local: Local, report: Any) -> ClusterState:
     outcome = local.arbiter.store.record_report(report, local.now_ms)
     assert isinstance(outcome, Committed)
     return outcome.state
 
 
 @pytest.mark.parametrize("arbiters", [2, 10])
-def test_arbiters_with_the_same_claim_make_one_grant(
+def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
     aws: EmbeddedAws, cluster: Cluster, local: Local, arbiters: int
 ) -> None:
     local.settle_on_n1(cluster)
-    snapshot = recorded(local, local.n1_dies(cluster))
+    state = record_report(local, local.n1_dies(cluster))
     since = aws.journal.now()
-    works = [lambda arbiter: arbiter.reconcile(snapshot)] * arbiters
-    told = all_at_once(local, "write", works)
-    assert_one_grant(cluster, told, since)
+    tasks = [lambda arbiter: arbiter.reconcile(state)] * arbiters
+    telemetries = run_concurrently(local, "write", tasks)
+    assert_one_grant(cluster, telemetries, since)
 
 
 @pytest.mark.parametrize("claimants", [2, 10])
-def test_different_claimants_get_one_grant_between_them(
+def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     aws: EmbeddedAws, new_cluster: Callable[..., Cluster], local: Local, claimants: int
 ) -> None:
     cluster = new_cluster(nodes=1 + claimants)
@@ -93,74 +100,77 @@ def test_different_claimants_get_one_grant_between_them(
     since = aws.journal.now()
 
     def claim(node: str) -> Callable[[Arbiter], object]:
-        # Older than the claims above, so that whichever is recorded first is the best one.
+        # This claim is older than those above, so the first one to be recorded ranks highest.
         report = cluster.claims(node, for_ms=4_000)
         return lambda arbiter: arbiter.on_report(report, local.now_ms)
 
-    told = all_at_once(local, "write", [claim(node) for node in nodes])
-    assert_one_grant(cluster, told, since)
+    telemetries = run_concurrently(local, "write", [claim(node) for node in nodes])
+    assert_one_grant(cluster, telemetries, since)
 
 
-def test_an_unfinished_move_is_resumed_by_one_of_them(
+def test_unfinished_move_is_resumed_by_only_one_arbiter(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     local.crashes(after=2, what=lambda: local.hear(claim))
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
-    snapshot = recorded(local, cluster.claims("n2"))
+    state = record_report(local, cluster.claims("n2"))
     since = aws.journal.now()
-    told = all_at_once(local, "write", [lambda arbiter: arbiter.reconcile(snapshot)] * 10)
-    assert sorted(mine.of("count") for mine in told) == [*[[]] * 9, ["Moves", "MoveTime"]]
-    assert sum(LOST in str(mine) for mine in told) == 9
+    telemetries = run_concurrently(local, "write", [lambda arbiter: arbiter.reconcile(state)] * 10)
+    assert sorted(telemetry.of("count") for telemetry in telemetries) == [
+        *[[]] * 9,
+        ["Moves", "MoveTime"],
+    ]
+    assert sum(SUPERSEDED in str(telemetry) for telemetry in telemetries) == 9
     calls = [call.operation for call in aws.journal.calls(since=since, service="ec2")]
     assert calls == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]
     assert (cluster.address.term, cluster.world.holder()) == (2, "n2")
 
 
-def test_functions_that_hear_claims_at_once_make_one_move(
+def test_concurrent_lambda_invocations_with_claims_make_one_move(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     cluster.say(cluster.report("n1", cause="release"))
     since = aws.journal.now()
     events = [cluster.put(cluster.claims("n2", lost=())) for _ in range(4)]
-    heard = [cluster.invocations.of_event(event)[0] for event in events]
-    assert [invocation.error for invocation in heard] == [None] * 4
-    assert [rules(one).count("R061") for one in heard].count(2) == 1
+    invocations = [cluster.invocations.of_event(event)[0] for event in events]
+    assert [invocation.error for invocation in invocations] == [None] * 4
+    assert [rules(item).count("R061") for item in invocations].count(2) == 1
     assert [call.operation for call in cluster.calls(since)].count("AssociateAddress") == 1
     assert cluster.granted_terms() == [1, 2]
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
 
 
-def test_an_answer_that_is_newer_than_the_snapshot_makes_the_grant_lose(
+def test_grant_is_superseded_by_a_newer_report_of_the_holder(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    silent = recorded(local, local.n1_dies(cluster))
-    recorded(local, cluster.runs("n1", lost=("n2",)))
+    stale_state = record_report(local, local.n1_dies(cluster))
+    record_report(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
-    local.arbiter.reconcile(silent)
+    local.arbiter.reconcile(stale_state)
     assert local.told.of("kept") == ["R070"]
-    assert LOST in str(local.told)
+    assert SUPERSEDED in str(local.told)
     assert cluster.moves(since) == []
     assert (cluster.holder, cluster.address.term) == ("n1", 1)
 
 
-def test_a_newer_word_of_the_claimant_makes_the_grant_lose(
+def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    claiming = recorded(local, local.n1_dies(cluster))
-    recorded(local, cluster.stands_by("n2"))
+    stale_state = record_report(local, local.n1_dies(cluster))
+    record_report(local, cluster.stands_by("n2"))
     since = aws.journal.now()
-    local.arbiter.reconcile(claiming)
-    assert LOST in str(local.told)
+    local.arbiter.reconcile(stale_state)
+    assert SUPERSEDED in str(local.told)
     assert cluster.moves(since) == []
 
 
-def test_nodes_that_register_at_once_are_all_registered(
+def test_nodes_that_register_concurrently_are_all_registered(
     new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(nodes=5)
@@ -169,66 +179,72 @@ def test_nodes_that_register_at_once_are_all_registered(
         report = cluster.stands_by(node)
         return lambda arbiter: arbiter.on_report(report, local.now_ms)
 
-    told = all_at_once(local, "register", [first_report(node) for node in cluster.world.nodes])
-    assert [mine.of("decided") for mine in told] == [["registered"]] * 5
+    telemetries = run_concurrently(
+        local, "register", [first_report(node) for node in cluster.world.nodes]
+    )
+    assert [telemetry.of("decided") for telemetry in telemetries] == [["registered"]] * 5
     nodes = cluster.snapshot.nodes
     assert set(nodes) == {node.instance_id for node in cluster.world.nodes.values()}
     assert all(node.report is not None for node in nodes.values())
-    # More than one write of a node's, where the table took one and its answer came too late.
+    # A node writes more than once if DynamoDB applied a write but the response came too late.
     assert cluster.snapshot.version >= 5
 
 
 class Meanwhile:
-    """Elastic IPs at which something else happens during the first association.
+    """An Elastic IP provider that runs a callback during the first association.
 
-    It happens right after EC2 has done it, or, with `slow`, before EC2 does it.
+    The callback runs immediately after the EC2 call or, if `slow` is set, before the call.
     """
 
-    def __init__(self, local: Local, happens: Callable[[], object], *, slow: bool = False) -> None:
-        self._local, self._happens, self._slow = local, [happens], slow
+    def __init__(self, local: Local, callback: Callable[[], object], *, slow: bool = False) -> None:
+        self._local, self._callbacks, self._slow = local, [callback], slow
 
     def associate(
         self, *arguments: str, allow_reassociation: bool = True, trust_describe: bool = False
     ) -> str:
-        happens = self._happens.pop() if self._happens else lambda: None
+        callback = self._callbacks.pop() if self._callbacks else lambda: None
         if self._slow:
-            happens()
+            callback()
         association_id = self._local.arbiter.providers[ELASTIC_IP].associate(
             *arguments, allow_reassociation=allow_reassociation, trust_describe=trust_describe
         )
         if not self._slow:
-            happens()
+            callback()
         return association_id
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._local.arbiter.providers[ELASTIC_IP], name)
 
 
-class TestAnOrderBetweenGrantAndSettlement:
-    def moved_while(self, local: Local, cluster: Cluster, verb: str, target: str) -> dict[str, Any]:
-        """A failover of dead n1 to n2, during which the operator orders it to `target`.
+class TestRequestBetweenGrantAndConfirmation:
+    def fail_over_with_command(
+        self, local: Local, cluster: Cluster, action: str, target: str
+    ) -> dict[str, Any]:
+        """Fail over from n1 to n2, and run an operator command for `target` during the move.
 
-        Another node gets it only once the deadline of the move has passed.
+        Another node can get the address only after the deadline of the move has passed.
         """
-        answers = []
-        order = {"action": verb, "cluster": cluster.id, "target": target}
+        responses = []
+        request = {"action": action, "cluster": cluster.id, "target": target}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
-        def ordered() -> None:
+        def run_command() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
-            answers.append(local.operate(order))
+            responses.append(local.operate(request))
 
-        meanwhile = Meanwhile(local, ordered)
-        overtaken = replace(local.arbiter, providers={ELASTIC_IP: meanwhile})
-        overtaken.on_report(claim, local.now_ms)
-        (answer,) = answers
-        return answer
+        interceptor = Meanwhile(local, run_command)
+        arbiter = replace(local.arbiter, providers={ELASTIC_IP: interceptor})
+        arbiter.on_report(claim, local.now_ms)
+        (response,) = responses
+        return response
 
-    def test_for_the_same_node_survives_the_settlement(
+    def test_request_for_the_same_node_survives_the_confirmation(
         self, cluster: Cluster, local: Local
     ) -> None:
-        assert self.moved_while(local, cluster, "failover", "n2")["outcome"] == "accepted"
+        assert (
+            self.fail_over_with_command(local, cluster, "failover", "n2")["outcome"] == "accepted"
+        )
         address = cluster.address
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
         assert address.request is not None
@@ -236,10 +252,10 @@ class TestAnOrderBetweenGrantAndSettlement:
         local.hear(cluster.runs("n2"))
         assert cluster.address.request is None
 
-    def test_for_another_node_wins_and_the_old_settlement_does_not_undo_it(
+    def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
         self, cluster: Cluster, local: Local
     ) -> None:
-        assert self.moved_while(local, cluster, "move-ip", "n1")["outcome"] == "moved"
+        assert self.fail_over_with_command(local, cluster, "move-ip", "n1")["outcome"] == "moved"
         assert "Move superseded" in str(local.told)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
@@ -247,22 +263,22 @@ class TestAnOrderBetweenGrantAndSettlement:
         assert address.association_id == cluster.moves()[-1].association_id
 
 
-def test_a_node_that_loses_its_tag_while_the_address_comes_to_it_stays_until_it_is_there(
+def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
-    """Else another node could get it while a call to EC2 is under way, which would land later."""
+    """Otherwise, the pending EC2 call could take effect after another node got the address."""
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     holders = []
 
-    def untagged() -> None:
+    def retag_n2() -> None:
         tag = [{"Key": CLUSTER_TAG, "Value": "another"}]
         aws.client("ec2", "looks").create_tags(Resources=[cluster.instance("n2")], Tags=tag)
         local.hear(cluster.claims("n2", incarnation=2))
         holders.append(cluster.holder)
 
-    moving = Meanwhile(local, untagged, slow=True)
-    replace(local.arbiter, providers={ELASTIC_IP: moving}).on_report(claim, local.now_ms)
+    provider = Meanwhile(local, retag_n2, slow=True)
+    replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
     local.hear(cluster.claims("n2", incarnation=3), after_seconds=60)
@@ -275,93 +291,101 @@ def long_running(local: Local) -> Arbiter:
     return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
-class TestACallThatEndsAfterANewerGrantIsSettled:
-    def overtaken(self, local: Local, cluster: Cluster, *, then: Callable[[], object]) -> None:
-        """A failover of dead n1 to n2 with a slow call, during which it is ordered back to n1."""
-        order = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
+class TestLateCallAfterNewerMove:
+    def fail_over_with_late_call(
+        self, local: Local, cluster: Cluster, *, then: Callable[[], object]
+    ) -> None:
+        """Fail over from n1 to n2, and move the IP back to n1 while the EC2 call is delayed."""
+        request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
 
-        def meanwhile() -> None:
+        def move_back() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000)
-            assert local.operate(order)["outcome"] == "moved"
+            assert local.operate(request)["outcome"] == "moved"
             then()
 
-        slow = Meanwhile(local, meanwhile, slow=True)
+        slow = Meanwhile(local, move_back, slow=True)
         arbiter = replace(long_running(local), providers={ELASTIC_IP: slow})
         arbiter.on_report(claim, local.now_ms)
 
-    def test_is_put_right_by_whoever_made_it(
+    def test_invocation_that_made_the_late_call_moves_the_address_back(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         since = aws.journal.now()
-        self.overtaken(local, cluster, then=local.forget)
+        self.fail_over_with_late_call(local, cluster, then=local.forget)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
         assert address.association_id == cluster.moves()[-1].association_id
-        to = [m.to_instance for m in cluster.moves(since) if m.from_interface != m.to_interface]
-        assert to[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
-        line = cluster.history("update")[-1]["message"]["S"]
-        assert line.endswith("but a late EC2 call from term 2 moved it away; moving it back")
+        targets = [
+            m.to_instance for m in cluster.moves(since) if m.from_interface != m.to_interface
+        ]
+        assert targets[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
+        message = cluster.history("update")[-1]["message"]["S"]
+        assert message.endswith("but a late EC2 call from term 2 moved it away; moving it back")
         assert cluster.granted_terms() == [1, 2, 3]
         assert cluster.snapshot.outbox == ()
 
-    def test_is_left_to_the_holders_report_if_ec2_does_not_tell_where_it_is(
+    def test_holder_report_restores_the_address_if_the_lookup_fails(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
-        def nothing_is_told() -> None:
+        def break_address_lookup() -> None:
             aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
 
-        self.overtaken(local, cluster, then=nothing_is_told)
+        self.fail_over_with_late_call(local, cluster, then=break_address_lookup)
         assert "Address lookup failed" in str(local.told)
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         aws.faults.clear()
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)  # ends the order
+        local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)  # Ends the request.
         local.hear(cluster.runs("n1", public_ips=()))
-        assert cluster.world.holder() == "n1", "else the holder's own report does it"
+        assert cluster.world.holder() == "n1", "The holder's report must restore the address"
 
 
-class TestACallThatEndsWhileANewerMoveIsUnderWay:
-    def test_makes_its_mover_call_again_and_calls_nothing_itself(
+class TestLateCallDuringNewerMove:
+    def test_newer_move_is_repeated_by_its_own_invocation_only(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
-        """A failover's slow call to n2 lands after an order put the address back on n1.
+        """A failover's slow call for n2 takes effect after an operator moved the IP back to n1.
 
-        Two calls under the order's term would be one too many: the later one might land after a
-        later term is settled.
+        If both invocations called EC2 under the operator's term, the later call could take effect
+        after a subsequent term has settled.
         """
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
-        called, late_one_is_through = threading.Event(), threading.Event()
-        order = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
-        answers: list[dict[str, Any]] = []
+        called, late_call_done = threading.Event(), threading.Event()
+        request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
+        responses: list[dict[str, Any]] = []
 
-        def waits() -> None:
+        def wait_for_late_call() -> None:
             called.set()
-            assert late_one_is_through.wait(30)
+            assert late_call_done.wait(30)
 
-        orders = replace(local.arbiter, providers={ELASTIC_IP: Meanwhile(local, waits)})
-        ordering = threading.Thread(
-            target=lambda: answers.append(local.dispatch(order, arbiter=orders))
+        api_arbiter = replace(
+            local.arbiter, providers={ELASTIC_IP: Meanwhile(local, wait_for_late_call)}
+        )
+        api_thread = threading.Thread(
+            target=lambda: responses.append(local.dispatch(request, arbiter=api_arbiter))
         )
 
-        def overtakes() -> None:
+        def start_newer_move() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 + 0.1)
-            ordering.start()
+            api_thread.start()
             assert called.wait(30)
             local.wait(0.5)
 
-        late = Meanwhile(local, overtakes, slow=True)
+        late_provider = Meanwhile(local, start_newer_move, slow=True)
         since = aws.journal.now()
-        replace(long_running(local), providers={ELASTIC_IP: late}).on_report(claim, local.now_ms)
-        assert cluster.world.holder() == "n2", "the late call has taken it away"
+        replace(long_running(local), providers={ELASTIC_IP: late_provider}).on_report(
+            claim, local.now_ms
+        )
+        assert cluster.world.holder() == "n2", "The late call must have moved the address to n2"
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
-        assert len(cluster.moves(since)) == 2, "its own call, and the order's"
-        late_one_is_through.set()
-        ordering.join(30)
-        assert [answer["outcome"] for answer in answers] == ["moved"]
+        assert len(cluster.moves(since)) == 2, "Expected only the late call and the operator's call"
+        late_call_done.set()
+        api_thread.join(30)
+        assert [response["outcome"] for response in responses] == ["moved"]
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
-        line = cluster.history("update")[-1]["message"]["S"]
-        assert line.endswith("moved it away; the current move will be repeated")
+        message = cluster.history("update")[-1]["message"]["S"]
+        assert message.endswith("moved it away; the current move will be repeated")
