@@ -190,12 +190,12 @@ def test_an_update_that_fails_half_way_leaves_the_old_one_at_work(one: Emulator)
 
 def test_a_deleted_stack_leaves_its_table(one: Emulator) -> None:
     table = one.outputs("two")["TableName"]
-    one.client("dynamodb").put_item(
-        TableName=table, Item={"pk": {"S": "cluster#web"}, "sk": {"S": "state"}}
-    )
+    item = {"pk": {"S": "cluster#web"}, "sk": {"S": "state"}}
+    one.client("dynamodb").put_item(TableName=table, Item=item)
     done = one.sam("delete", "--stack-name", "two", "--region", "eu-central-1", "--no-prompts")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert one.client("dynamodb").scan(TableName=table)["Count"] == 1
+    # On a slow machine, the reconciler has run by now and added an item of its own.
+    assert item in one.client("dynamodb").scan(TableName=table)["Items"]
     buses = {bus["Name"] for bus in one.client("events").list_event_buses()["EventBuses"]}
     assert "one" in buses
     assert "two" not in buses
