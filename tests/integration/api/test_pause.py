@@ -60,9 +60,9 @@ def test_pause_can_be_extended_but_not_shortened(cluster: Cluster, local: Local)
     )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
     local.operate({"action": "resume", "cluster": cluster.id})
-    assert "before" not in local.operate({**pause, "minutes": 1})["message"]
+    assert "previously" not in local.operate({**pause, "minutes": 1})["message"]
     local.wait(61)
-    assert "before" not in local.operate({**pause, "minutes": 1})["message"], (
+    assert "previously" not in local.operate({**pause, "minutes": 1})["message"], (
         "the last pause expired"
     )
 
@@ -87,7 +87,7 @@ def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
         check for check in local.query("doctor", cluster)["checks"] if check["check"] == "pause"
     ]
     assert check["message"] == status["message"]
-    with pytest.raises(RefusedError, match=r"until .* \(by alice\) already"):
+    with pytest.raises(RefusedError, match=r"already paused until .* \(by alice\)"):
         local.operate({**pause, "minutes": 1})
     resumed = local.operate({"action": "resume", "cluster": cluster.id, "by": "carol"})
     assert resumed["message"].endswith(

@@ -230,7 +230,7 @@ class TestActions:
     def test_refused_request_exits_with_3(self, run: Run, web: Cluster) -> None:
         result = run("failover", web.id, "--to", "n1", "--yes")
         assert result.status == 3
-        assert result.err.startswith("eip-arbiter: refused: n1 holds")
+        assert result.err.startswith("eip-arbiter: refused: n1 already has")
 
     def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
         until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))
