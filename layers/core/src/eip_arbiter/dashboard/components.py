@@ -56,7 +56,7 @@ _ACTION_TEXTS = {
 }
 """The button label and the confirmation warning for each API action that has a button.
 
-Placeholders are filled from the request's fields, except `name`, the target node's display name.
+The `name` placeholder is the target node's display name. The others are fields of the request.
 """
 
 
@@ -99,8 +99,9 @@ def render_frame(*children: str, dark: bool) -> Element:
 
 
 def render_severity(severity: str | None) -> Element:
-    """Build a badge that shows a severity as a shape, a color and a label, for accessibility.
+    """Build a badge that shows a severity as a shape, a color and a label.
 
+    The shape and the label help users who cannot distinguish the colors.
     A severity of None means that there is no problem and is shown as "ok".
     """
     return element("span", SEVERITY_LABELS[severity], class_=f"state {SEVERITY_CLASSES[severity]}")
@@ -127,8 +128,9 @@ class Buttons:
     def render_for_problem(self, problem: Problem) -> list[Element]:
         """Build the buttons that fix and silence a problem, omitting any that do not apply."""
         requests = [problem.remediation] if problem.remediation["action"] in _ACTION_TEXTS else []
-        # An operator starts a pause or a failover request on purpose, and the reconciler sends no
-        # alert for a cluster that it cannot read, so these kinds get no silence button.
+        # A silence suppresses alerts, so the kinds of problems that are never alerted get no
+        # silence button. A pause and a failover request are not alerted, because an operator starts
+        # them on purpose. No alert is sent for a cluster whose state is unreadable either.
         can_be_silenced = problem.kind not in ("pause", "failover-pending", "unreadable")
         if can_be_silenced and not problem.silenced_until_ms:
             requests.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
@@ -140,9 +142,11 @@ class Buttons:
     ) -> Element:
         """Build a button that moves the service and its floating IP to the `target` node.
 
-        The request names the node that is active now, so that the API function rejects the request
-        if the service has moved by the time the user clicks. `status` is the cluster's status
-        message, which the confirmation prompt shows.
+        The service might move between the time the page is rendered and the time the user clicks.
+        The request therefore names the node that is active now, and the API function rejects the
+        request if a different node has become active.
+
+        `status` is the cluster's status message, which the confirmation prompt shows.
         """
         request = {
             "action": "switchover",
@@ -167,9 +171,11 @@ class Buttons:
         label, warning = (template.format(name=target_name, **request) for template in templates)
         payload = {**request, "cluster": cluster_id, "by": REQUESTED_BY}
         if "target" in request:
-            # The request ID makes a double click count as one failover request. The ID includes
-            # the page's time, so that the same button works again after a refresh.
+            # Requests with the same ID count as one failover request, so a double click is
+            # harmless. The ID includes the second in which the page was rendered, so that the
+            # button works again after a refresh. An ID is limited to 64 characters.
             request_id = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
+            # With `wait_seconds` set to 0, the API function does not wait for the move to finish.
             payload |= {"request_id": request_id, "wait_seconds": 0}
         prompt = {"display": "popup", "confirmation": f"{label}? {status} {warning}"}
         css_class = "primary" if "target" in request else ""
@@ -179,12 +185,14 @@ class Buttons:
 def _render_button(label: str, class_: str, payload: Mapping[str, Any], **options: str) -> Element:
     """Build a button that makes CloudWatch invoke a Lambda function with `payload`.
 
-    CloudWatch attaches the call to the element that precedes a `cwdb-action` element. Here that is
-    a `span` around a real `button`, so that keyboard users can reach it. Each pair has its own
-    parent element, so that an action can never attach to another action's button. See
+    A `cwdb-action` element describes the call. CloudWatch makes the call when the user clicks the
+    preceding element. That element is a `span` around a real `button`, which keyboard users can
+    reach. An outer `span` encloses both elements, so that the call can never attach to a different
+    button. See
     https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_interactivity.html
 
-    `options` become attributes of the `cwdb-action`. They must include `endpoint`, the ARN to call.
+    `options` become attributes of the `cwdb-action` element. The `endpoint` option is required and
+    is the ARN of the function to invoke.
     """
     button = element("span", element("button", label, type="button"), class_=class_)
     action = element("cwdb-action", json.dumps(payload), action="call", **options)

@@ -89,8 +89,8 @@ HISTORY_ENTRIES_READ = 30
 MAX_MOVE_LEAD_TIME_MS = 600_000
 """How long before a grant an event can occur and still appear in the timeline of that move."""
 PROBE_STALE_AFTER_MS = 180_000
-"""The age at which a probe result is stale. The probe runs every minute, so this allows for two
-results that could not be saved."""
+"""The age at which a probe result is stale. The probe runs every minute, so this limit
+tolerates two consecutive results that could not be saved."""
 PROBE_EXPIRED_AFTER_MS = 86_400_000
 """The age at which a probe result is ignored. After a day, the probe is assumed to be removed."""
 
@@ -201,10 +201,11 @@ class Dashboard:
 
 
 def _get_requested_cluster(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
-    """Return the ID of the cluster to show, or "" for the overview or if the ID is invalid.
+    """Return the ID of the cluster to show, or "" to show the overview.
 
-    A page link or the widget's `cluster` parameter sets `event["cluster"]`. Otherwise, the ID comes
-    from the hidden form field of the open page, which CloudWatch sends when it refreshes a widget.
+    A page link or the widget's `cluster` parameter sets `event["cluster"]`. If that key is missing,
+    the ID comes from the open page's hidden form field, which is named "shown". CloudWatch sends
+    the form fields when it refreshes a widget. An invalid ID results in the overview.
     """
     cluster_id = event.get("cluster")
     if cluster_id is None:
@@ -217,9 +218,10 @@ def _get_requested_cluster(event: Mapping[str, Any], widget_context: Mapping[str
 def build_node_labels(nodes: Collection[Node]) -> dict[str, str]:
     """Return a short, unique label for each node, by instance ID.
 
-    The label is the node's name without its domain. The full name is used if the short name is
-    ambiguous or is only the first number of an IP address. The instance ID is used if several nodes
-    report the same full name.
+    The label is normally the short name, which is the part of the node's name before the first dot.
+    The full name is used if several nodes have the same short name. The full name is also used if
+    the short name is a number, as in a name that is an IP address. The instance ID is used if
+    several nodes report the same full name.
     """
     short_name_counts = Counter(node.name.partition(".")[0] for node in nodes)
     full_name_counts = Counter(node.name for node in nodes)
@@ -271,7 +273,7 @@ def _render_overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
 def _render_cluster_table(
     clusters: Sequence[ClusterHealth], caption: str, buttons: Buttons
 ) -> Element:
-    """Render an overview table of the given clusters. Only screen readers present the caption."""
+    """Render an overview table of the given clusters. The caption is only for screen readers."""
     headers = [
         element("th", title, scope="col", style=f"width:{width}")
         for title, width in OVERVIEW_COLUMNS.items()
@@ -287,17 +289,26 @@ def _render_cluster_rows(cluster: ClusterHealth, buttons: Buttons) -> list[Eleme
     Only the first row shows the cluster's state, name and worst problem. A cluster without an
     address still gets that row.
     """
-    state = element("td", render_severity(cluster.severity))
-    name = element("th", buttons.render_link(cluster.cluster_id, cluster.cluster_id), scope="row")
+    severity_cell = element("td", render_severity(cluster.severity))
+    name_cell = element(
+        "th", buttons.render_link(cluster.cluster_id, cluster.cluster_id), scope="row"
+    )
     # Problems that are caused by another problem are neither shown nor counted.
     messages = [problem.full_message for problem in cluster.problems if not problem.cause]
     summary = messages[:1]
     if len(messages) > 1:
         summary.append(element("span", f" And {len(messages) - 1} more.", class_="dim nowrap"))
     blank = element("td")
+    # A cluster without an address gets four blank cells in place of the address columns.
     address_cells = [_render_address_cells(health) for health in cluster.addresses] or [[blank] * 4]
     return [
-        element("tr", state, name, *address_cells[0], element("td", *summary, class_="wide")),
+        element(
+            "tr",
+            severity_cell,
+            name_cell,
+            *address_cells[0],
+            element("td", *summary, class_="wide"),
+        ),
         *(element("tr", blank, blank, *cells, blank) for cells in address_cells[1:]),
     ]
 
@@ -307,7 +318,7 @@ def _render_address_cells(health: AddressHealth) -> list[Element]:
     context, address = health.context, health.context.address
     color, failover_label = FAILOVER_LABELS[health.failover]
     since = format_duration(context.now_ms - address.changed_at_ms) if address.changed_at_ms else ""
-    # The resource's name is shown only if it is not the default name.
+    # The resource's name is shown only if it differs from the default name, which is "eip".
     resource_suffix = "" if address.resource == "eip" else f" ({address.resource})"
     active_node = build_node_labels(context.state.verified_nodes.values()).get(address.holder or "")
     return [
@@ -380,11 +391,13 @@ def _render_box(title: str, *content: Element, is_wide: bool = False) -> Element
 def _render_problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) -> Element:
     """Render a problem with its details, the problems it causes, a command to run, and buttons."""
     now_ms, timing = buttons.now_ms, ""
+    # A `since_ms` of 0 or of the current time means that the start of the problem is unknown.
     if 0 < problem.since_ms < now_ms:
         timing += f" Started {format_duration(now_ms - problem.since_ms)} ago."
     if problem.silenced_until_ms:
         timing += f" Silenced until {format_deadline(problem.silenced_until_ms, now_ms)}."
-    # The details of an outage already cover every node, so its effects are not listed again.
+    # The effects are the problems that this problem causes. They are omitted for a critical
+    # problem, because the details of an outage already describe every node.
     effects = [
         element("p", other.full_message, class_="effect")
         for other in cluster.problems
@@ -407,7 +420,7 @@ def _render_address_box(
     probe_color, probe_message = _describe_probe_result(context, probe)
     duration = format_duration(context.now_ms - address.changed_at_ms)
     since = f", last changed {duration} ago" if address.holder else ""
-    # `node_reasons` lists the nodes that are not ready to take over. Those get no button.
+    # `node_reasons` lists the nodes that cannot take over, so only other nodes get a button.
     switchover_buttons = [
         buttons.render_switchover(context, node, labels[node.instance_id], cluster.message)
         for node in readiness.list_standby_nodes(context)
@@ -426,7 +439,10 @@ def _render_address_box(
 
 
 def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> tuple[str, str]:
-    """Return a CSS color class and a message for the external probe's latest result."""
+    """Describe the external probe's latest result, which is None if the IP was never probed.
+
+    The first element of the returned pair is a CSS color class. The second element is the message.
+    """
     if result is None or context.now_ms - result.at_ms > PROBE_EXPIRED_AFTER_MS:
         return "dim", "No external probe."
     age = format_age(context.now_ms - result.at_ms)
@@ -442,18 +458,21 @@ def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> 
 
 def _render_node_row(cluster: ClusterHealth, node: Node, zone: str | None) -> Element:
     """Render a node's name, zone, resource states, last report time and Pacemaker state."""
+    # Reachability does not depend on the address, so the context of any address will do.
     context, report = cluster.addresses[0].context, node.report
     # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
     is_reachable = not readiness.unreachable_reason(context, node)
     pacemaker = report.pacemaker_state if report and is_reachable else "unknown"
     report_age = format_age(context.now_ms - report.sent_at_ms) if report else "never"
     # dict.fromkeys removes repeats of "not reporting" and keeps the order.
-    states = dict.fromkeys(_describe_resource_state(health, node) for health in cluster.addresses)
+    resource_labels = dict.fromkeys(
+        _describe_resource_state(health, node) for health in cluster.addresses
+    )
     return element(
         "tr",
         element("th", node.name, " ", element("span", node.instance_id, class_="id"), scope="row"),
         element("td", zone or "unknown"),
-        element("td", ", ".join(states)),
+        element("td", ", ".join(resource_labels)),
         element("td", report_age, class_="last-report"),
         element("td", pacemaker, class_="pacemaker" if pacemaker == "online" else "pacemaker bad"),
     )
@@ -493,7 +512,8 @@ def render_diagram(
     """
     labels = build_node_labels(nodes)
     addresses_per_node = [_list_addresses_on(cluster, node) for node in nodes]
-    # The boxes start below the tallest stack of badges. The diagram has a margin of 2 pixels.
+    # All coordinates are in pixels, and the diagram has a margin of 2 on each side. The boxes start
+    # below the tallest stack of badges.
     top = 2 + BADGE_PITCH_PX * max(map(len, addresses_per_node), default=0)
     node_pitch = NODE_WIDTH_PX + NODE_GAP_PX
     shapes, alt_text = [], []
@@ -503,11 +523,14 @@ def render_diagram(
         zone, color = zones.get(node.instance_id), _get_node_color(cluster, node)
         resource_state = _describe_resource_state(cluster.addresses[0], node)
         shapes += [
+            # The box has a corner radius of 6. Its three lines of text are indented by 10, and
+            # their baselines are 25, 47 and 69 below the top of the box.
             _draw_rectangle(left, top, NODE_HEIGHT_PX, 6, f"node {color}"),
             _draw_text(labels[node.instance_id], left + 10, top + 25, "name"),
             _draw_text(resource_state, left + 10, top + 47, f"text-{color}"),
             _draw_text(zone or "zone unknown", left + 10, top + 69, "text-dim"),
         ]
+        # The badges are stacked upward from the box. Each has round ends and centered text.
         for position, ip in enumerate(ips, 1):
             y = top - BADGE_PITCH_PX * position
             shapes.append(_draw_rectangle(left, y, BADGE_HEIGHT_PX, BADGE_HEIGHT_PX // 2, "badge"))
@@ -518,13 +541,17 @@ def render_diagram(
     for index, (left_node, right_node) in enumerate(pairwise(nodes), 1):
         status = _get_link_status(cluster.addresses[0].context, left_node, right_node)
         end_x, y = 2 + index * node_pitch, top + NODE_HEIGHT_PX // 2
+        # The SVG path "M x y H end_x" is a horizontal line, here across the gap between the boxes.
         shapes.append(element("path", class_=status, d=f"M{end_x - NODE_GAP_PX} {y}H{end_x}"))
         if status == "partitioned":
+            # The offsets center the cross just above the line.
             shapes.append(_draw_text("✕", end_x - NODE_GAP_PX // 2 - 5, y - 6, "text-bad"))
         alt_text.append(f"{left_node.name} and {right_node.name} {_LINK_DESCRIPTIONS[status]}.")
+    # The width includes both margins. No gap follows the last box.
     width = 4 + max(len(nodes), 1) * node_pitch - NODE_GAP_PX
     size = {"viewBox": f"0 0 {width} {top + NODE_HEIGHT_PX + 2}"}
-    # The browser may enlarge the diagram by 10% at most, so that a small cluster is not oversized.
+    # The browser scales the diagram to the available width, which would make the diagram of a small
+    # cluster too large. The enlargement is therefore limited to 10%.
     size["style"] = f"max-width:{width * 11 // 10}px"
     return element("svg", element("title", " ".join(alt_text)), *shapes, role="img", **size)
 
@@ -542,7 +569,9 @@ def _get_node_color(cluster: ClusterHealth, node: Node) -> str:
     neither a problem nor an address gets the neutral color of the INFO severity.
     """
     problems = [problem for problem in cluster.problems if problem.subject == node.instance_id]
-    severities = [CRITICAL if item.outage else None for item in _list_addresses_on(cluster, node)]
+    severities = [
+        CRITICAL if health.outage else None for health in _list_addresses_on(cluster, node)
+    ]
     severities += [problem.severity for problem in problems]
     # The keys of SEVERITY_CLASSES are ordered worst first.
     return SEVERITY_CLASSES[min(severities or [INFO], key=list(SEVERITY_CLASSES).index)]
@@ -551,9 +580,10 @@ def _get_node_color(cluster: ClusterHealth, node: Node) -> str:
 def _get_link_status(context: RuleContext, first: Node, second: Node) -> str:
     """Return whether two nodes can reach each other, according to their current reports.
 
-    The result is "partitioned" if either node reports that the other has left the Corosync
-    membership or is suspected to have failed. Otherwise, it is "connected" if both nodes are
-    reporting, and "unknown" if they are not.
+    The result is "partitioned" if either node reports that it has lost contact with the other. In
+    that case, the other node is missing from the report's `members` or is listed in its `suspects`.
+    Otherwise, the result is "connected" if both nodes are reporting, and "unknown" if at least one
+    node is not reporting.
     """
     status = "connected"
     for node, peer in ((first, second), (second, first)):
@@ -586,19 +616,25 @@ def _render_last_move(
     """Render the reason for the cluster's most recent move and a timeline of its stages.
 
     The first stage shows its time, and each later stage shows the delay since the previous stage.
-    The result is empty if `history` (newest first) has no grant, or if the address of the newest
-    grant no longer exists. `contexts` has one item for each address of the cluster.
+    The result is empty if `history` has no grant, or if the address of the newest grant no longer
+    exists.
+
+    `history` is ordered newest first. `contexts` has one item for each address of the cluster.
     """
     grant = next((entry for entry in history if entry.kind == "grant"), None)
     contexts_by_resource = {context.address.resource: context for context in contexts}
     if grant is None or grant.resource not in contexts_by_resource:
         return []
     stages = _find_move_stages(grant, history, contexts_by_resource[grant.resource])
+    # `previous_ms` is 0 until the first stage has been added.
     items, previous_ms = [], 0
     for at_ms, label in sorted(stages, key=lambda stage: stage[0]):
+        # Only events after the grant or shortly before it are considered part of this move.
         if at_ms > grant.at_ms - MAX_MOVE_LEAD_TIME_MS:
-            time = f"+{(at_ms - previous_ms) / 1000:.2f} s" if previous_ms else format_time(at_ms)
-            items.append(element("li", element("div", time, class_="dim"), label))
+            time_label = (
+                f"+{(at_ms - previous_ms) / 1000:.2f} s" if previous_ms else format_time(at_ms)
+            )
+            items.append(element("li", element("div", time_label, class_="dim"), label))
             previous_ms = at_ms
     # An entry from an older release has no separate reason, so its full message is shown.
     reason = element("p", f"Reason: {grant.facts.reason or grant.message}.")
@@ -608,13 +644,15 @@ def _render_last_move(
 def _find_move_stages(
     grant: HistoryEntry, history: Sequence[HistoryEntry], context: RuleContext
 ) -> Iterator[tuple[int, str]]:
-    """Yield the time in milliseconds and the label of each stage of a move, in no fixed order.
+    """Yield a (time in milliseconds, label) pair for each stage of a move, in no fixed order.
 
     The stages before the grant come from the history and from `grant.evidence`, which holds the
-    node reports that were known at the time. The later stages come from the current state.
+    node reports that the arbiter had when it made the grant. The later stages come from the
+    cluster's current state.
     """
     address, holder = context.address, context.holder
-    # If an operator requested the move, the request was recorded in the term before the grant.
+    # A grant increases the term by one. If an operator requested this move, the history therefore
+    # has the request under the previous term.
     for entry in history:
         is_previous_term = entry.resource == grant.resource and entry.term == grant.term - 1
         if is_previous_term and entry.rule in ("failover", "switchover"):
@@ -622,6 +660,7 @@ def _find_move_stages(
             break
     for instance_id, report in json.loads(grant.evidence or "{}").items():
         if report["resources"].get(grant.resource) in ("starting", "started"):
+            # `late_ms` is how long the report was in transit.
             sent_at_ms = report["received_at_ms"] - report["late_ms"]
             if instance_id == address.holder:
                 yield sent_at_ms, f"{report['node']} requested the IP"
@@ -632,9 +671,10 @@ def _find_move_stages(
     if address.term == grant.term and holder and holder.report:
         if not context.is_moving:
             yield address.changed_at_ms, "IP moved in EC2"
-        resource = readiness.get_reported_resource(context, holder)
+        reported = readiness.get_reported_resource(context, holder)
         # `for_ms` is how long the resource had been in its state when the report was sent.
-        started_at_ms = holder.report.sent_at_ms - resource.for_ms
-        if resource.state == "started" and started_at_ms >= grant.at_ms:
+        started_at_ms = holder.report.sent_at_ms - reported.for_ms
+        if reported.state == "started" and started_at_ms >= grant.at_ms:
             label = f"{address.resource} started on {holder.name}"
+            # The timeline never shows the start of the resource before the move of the IP.
             yield max(started_at_ms, address.changed_at_ms), label

@@ -1,9 +1,10 @@
 """The records that describe the health of a cluster.
 
 `health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
-present. The other records hold the results of periodic checks: those of the reconciler, a Lambda
-function that checks every cluster once a minute, and those of the optional external probe. The
-results are only reported to operators. No failover rule depends on them.
+present. The other records hold the results of periodic checks, which have two sources. The
+*reconciler* is a Lambda function that checks every cluster once a minute. The optional *external
+probe* tests from outside whether an IP responds. The results are only reported to operators. No
+failover rule depends on them.
 
 The *holder* of a floating IP is the node that the arbiter has assigned the IP to. Times whose names
 end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.
@@ -21,8 +22,8 @@ from eip_arbiter.ports import FloatingIps, TagScan
 CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")
 """The problem severities, worst first.
 
-`CRITICAL` means that the service is down, `WARNING` means that a failover may not work, and `INFO`
-covers all other problems.
+`CRITICAL` means that the service is down, `WARNING` means that a failover might not work, and
+`INFO` covers all other problems.
 """
 SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok"}
 """The label to display for a cluster's severity. The key None is for a cluster without problems."""
@@ -46,7 +47,7 @@ RUNBOOK_SECTIONS = {
 The order matters, because problems of equal severity are listed in this order.
 """
 TRAFFIC_DELAY_MS = 30_000
-"""How long after a move traffic may still reach the previous node. It usually takes 5 to 20 s."""
+"""How long after a move traffic might still reach the previous node. The usual delay is 5-20 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,15 +61,18 @@ class Problem:
         severity: One of `SEVERITIES`.
         message: A summary of the problem. Apart from names, it contains no untrusted text.
         details: Sentences that explain the problem. Untrusted text in them is sanitized or quoted.
-        remediation: The recommended request to the API function, without the cluster ID.
+        remediation: The recommended fix, as a request to the API function, which runs operator
+            commands. The request omits the cluster ID.
         command: The same remediation as a CLI command.
-        since_ms: When the problem began, or when it was first detected if the start is unknown.
+        since_ms: When the problem began. If that is unknown, when the problem was first detected.
         grace_ms: How long the problem must last before an alert is sent. The default is longer
             than a reboot takes.
-        cause: The key of the problem that caused this problem, or "". Only the cause is alerted.
-        silenced_until_ms: The time until which an operator has suppressed alerts, or 0.
+        cause: The key of the problem that caused this problem, or "" if there is no such problem.
+            A problem that has a cause gets no alert of its own.
+        silenced_until_ms: The time until which an operator has suppressed alerts, or 0 if the
+            problem is not silenced.
         is_unconfirmed: True for an outage during which no node is reporting. In that case, the
-            nodes may only have lost contact with AWS.
+            service might still be running on nodes that have lost contact with AWS.
     """
 
     cluster: str
@@ -141,12 +145,13 @@ class Ec2Findings:
 
     Attributes:
         at_ms: The time of the check.
-        wrong_location: A phrase that describes where the IP is if it is not on its holder, or "".
+        wrong_location: A phrase that describes where the IP is, or "" if the check did not find
+            the IP in the wrong place. The right place is the IP's holder.
         is_untagged: True if the IP has lost its cluster tag or was released.
-        describe_error: Why the IP's location could not be read from EC2, or "".
-        dry_run_errors: The EC2 error code of each failed dry run of a move, by the target's
-            instance ID. The codes may be older than `at_ms`, because clusters take turns at dry
-            runs in a large fleet.
+        describe_error: Why the IP's location could not be read from EC2, or "" if the read worked.
+        dry_run_errors: The EC2 error code of each failed dry run, by the target's instance ID. A
+            dry run asks EC2 whether a move to the target would be allowed. The codes might be older
+            than `at_ms`, because with many clusters, each check makes dry runs for only some.
     """
 
     at_ms: int = 0
@@ -204,14 +209,18 @@ class Ec2Reader(Protocol):
         """Return all tagged floating IPs and their current locations."""
 
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
-        """Return the cluster ID and the node record of each tagged instance, by instance ID."""
+        """Return a (cluster ID, node) pair for each tagged instance, by instance ID."""
 
     @property
     def providers(self) -> Mapping[str, FloatingIps]:
-        """Return the provider for each `Address.kind`. Health checks use it only for dry runs."""
+        """Return the object that moves each kind of floating IP, by `Address.kind`.
+
+        Health checks use these objects only for dry runs.
+        """
 
     def check_reachability(self, cluster_id: str) -> Sequence[tuple[str, bool]]:
         """Check which networks have routes to the cluster's floating IPs.
 
-        Each result is a message and a flag that is True if the check passed.
+        Each result is a pair. The first element is a message. The second element is True if the
+        check passed.
         """

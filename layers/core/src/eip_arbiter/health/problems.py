@@ -5,8 +5,9 @@ stored result of the last periodic check, which the reconciler function runs onc
 
 A fault keeps one problem key while its symptoms change. For example, a standby node that loses
 contact, stops reporting, shuts down and boots has the same `node` problem throughout. A problem
-that is caused by another problem stays in the list and refers to its cause, so that it is neither
-alerted separately nor mistaken for resolved.
+that is caused by another problem is called an *effect*. An effect refers to its cause, so that it
+gets no alert of its own. The effect stays in the list, because a problem that disappears from the
+list would be reported as resolved.
 
 Terms:
 
@@ -58,9 +59,9 @@ RECOVERY_GRACE_MS = 120_000
 Pacemaker usually needs less time than this to stop a service and start it on another node.
 """
 SAME_FAULT_WINDOW_MS = 300_000
-"""The time after a fault within which all problems that the fault causes have been detected."""
+"""How much later than another problem a problem can begin and still stem from the same fault."""
 FLEET_READ_TIMEOUT_MS = 6_000
-"""How long a fleet check may keep reading clusters. The Lambda function times out soon after."""
+"""The time limit for reading the fleet's clusters. The Lambda function times out soon after."""
 _EFFECTS_BY_CAUSE = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "multiple-active"),
@@ -69,7 +70,10 @@ _EFFECTS_BY_CAUSE = {
     "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
 }
-"""The kinds of problems that each kind can cause. If several causes exist, the first is used."""
+"""For each kind of problem, the kinds of problems that it can cause.
+
+If a problem has several possible causes, the cause that is listed first here is used.
+"""
 
 
 @dataclass(frozen=True)
@@ -91,15 +95,16 @@ class AddressHealth:
 
     @cached_property
     def outage(self) -> Outage | None:
-        """Return the current outage, or None if a node is or may be serving the IP."""
+        """Return the current outage, or None if the IP is being served or might be."""
         return readiness.find_outage(self.context, self.findings)
 
     @cached_property
     def running_nodes(self) -> list[str]:
         """Return the sorted names of the reachable nodes that are running the IP's resource.
 
-        A standby node counts only if it has reported since the IP last moved. Otherwise a node that
-        died while running the resource would still appear to be running it.
+        A standby node counts only if it has reported since the IP last moved. The previous holder
+        might have died while running the resource, and its last report would still show the
+        resource as running.
         """
         context, moved_at_ms = self.context, self.context.address.changed_at_ms
         return sorted(
@@ -172,6 +177,8 @@ class ClusterHealth:
             for problem in self.problems
             if not (problem.cause or problem.silenced_until_ms)
         )
+        # The order is: clusters with problems first, then by worst severity, then by cluster ID.
+        # The default rank, for a cluster in which no problem counts, sorts after every severity.
         return not self.problems, min(severity_ranks, default=len(SEVERITIES)), self.cluster_id
 
 
@@ -205,7 +212,7 @@ class ClusterRecord:
         cluster_id: The cluster ID.
         state: The cluster's state, or None if the state is missing or could not be read.
         last_check: The stored result of the last periodic check of the cluster.
-        error: Why there is no state, or "".
+        error: Why `state` is None, or "" if the state was read.
         is_missing: True if the read succeeded, but the table has no state item for the cluster.
     """
 
@@ -235,7 +242,10 @@ class FleetReader(Protocol):
         """Return the stored result of the last periodic check of the cluster."""
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """Return the external probe's results by public IP, or nothing if no probe is deployed."""
+        """Return the external probe's results by public IP.
+
+        The result is empty if no probe is deployed.
+        """
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """Return at most `limit` entries of the cluster's history, newest first."""
@@ -248,7 +258,8 @@ class HealthChecker:
     Attributes:
         policy: The timeouts that the arbiter applies.
         clock: A function that returns the current time in milliseconds since the epoch.
-        cli_options: The options to append to suggested CLI commands so that they reach this stack.
+        cli_options: The options to append to suggested CLI commands, so that the commands reach
+            this deployment of the arbiter.
     """
 
     policy: Policy
@@ -266,7 +277,7 @@ class HealthChecker:
         clusters, unread_count = [], len(cluster_ids)
         for record in reader.read_clusters(cluster_ids):
             unread_count -= 1
-            # A cluster that was removed leaves an empty state behind.
+            # A removed cluster leaves an empty state behind. Such a cluster is not listed.
             if record.state and record.state.is_empty:
                 continue
             clusters.append(self.check_record(record))
@@ -278,7 +289,8 @@ class HealthChecker:
     def check_record(self, record: ClusterRecord) -> ClusterHealth:
         """Return the health of a cluster from its record, even if the record is unusable.
 
-        A cluster that cannot be read or evaluated gets a critical problem, because it may be down.
+        A cluster that cannot be read or evaluated gets a critical problem, because its service
+        might be down.
         """
         cluster_id, reason = record.cluster_id, record.error
         try:
@@ -308,9 +320,11 @@ class HealthChecker:
 def _is_retired(health: AddressHealth) -> bool:
     """Return True if an operator has taken the floating IP out of use on purpose.
 
-    That is the case if the IP has lost its tag, and every node that reported within the last hour
-    is online in Pacemaker and no longer has the IP's resource. An IP that is merely broken
-    therefore remains a problem for at least an hour.
+    Two conditions must hold. First, the IP has lost its cluster tag. Second, every node that
+    reported within the last hour is online in Pacemaker and no longer reports the IP's resource.
+
+    A node that fails while it has the resource does not meet the second condition until its last
+    report is an hour old. A broken IP therefore remains a problem for at least an hour.
     """
     context = health.context
     reports = [node.report for node in context.state.verified_nodes.values() if node.report]
@@ -334,7 +348,8 @@ def find_problems(
     """
     by_key = dict[str, Problem]()
     for detected in _ProblemFinder(state, addresses, last_check).find_all(now_ms):
-        # A problem that already existed at the last check keeps its earliest known start time.
+        # A problem that already existed at the last check keeps its earliest known start time. A
+        # start time of 0 means unknown. If both start times are unknown, the current time is used.
         alert = last_check.alerts.get(detected.key)
         previous_since_ms = alert.problem.since_ms if alert and not alert.cleared_at_ms else 0
         silenced_until_ms = last_check.silences.get(detected.key, 0)
@@ -344,10 +359,12 @@ def find_problems(
             since_ms=min(filter(None, (detected.since_ms, previous_since_ms)), default=now_ms),
             silenced_until_ms=silenced_until_ms if silenced_until_ms > now_ms else 0,
         )
-        # Several IPs can yield the same key. Keep the worst problem, preferably one with no cause.
+        # Several IPs can yield problems with the same key, so keep only the worst problem. In a
+        # tie, a problem without a cause wins, because its `cause` is "", which sorts first.
         duplicates = by_key.get(problem.key, problem), problem
         by_key[problem.key] = min(duplicates, key=lambda other: (_get_rank(other), other.cause))
-    # While any IP is being served, the outage of another IP does not explain other problems.
+    # An outage counts as a general cause of other problems only if every IP is down. Otherwise, the
+    # outage of one IP would hide the problems that put the remaining IPs at risk.
     is_all_down = all(health.outage for health in addresses)
     cause_kinds = [kind for kind in _EFFECTS_BY_CAUSE if kind != "down" or is_all_down]
     problems = [
@@ -364,7 +381,12 @@ def _get_rank(problem: Problem) -> tuple[int, int, str]:
 
 
 def _get_sort_key(problem: Problem, by_key: Mapping[str, Problem]) -> tuple[object, ...]:
-    """Return a key that sorts a problem directly after its cause, and silenced causes last."""
+    """Return a key that sorts each cause together with its effects.
+
+    A problem without a cause counts as its own cause. The first two elements order the causes:
+    silenced causes come last, and otherwise the worst comes first. The third element puts a cause
+    before its effects. The fourth element orders the effects.
+    """
     cause = by_key.get(problem.cause, problem)
     return bool(cause.silenced_until_ms), _get_rank(cause), bool(problem.cause), _get_rank(problem)
 
@@ -372,13 +394,15 @@ def _get_sort_key(problem: Problem, by_key: Mapping[str, Problem]) -> tuple[obje
 def _find_root_cause(problem: Problem, by_key: dict[str, Problem], cause_kinds: list[str]) -> str:
     """Return the key of the problem that ultimately caused `problem`, or "" if there is none.
 
-    `by_key` contains all of the cluster's problems. The candidates are the problems whose kind is
-    in `cause_kinds` and can have this effect, followed by the cause that `problem` already names.
+    `by_key` contains all of the cluster's problems. The first candidates are the problems whose
+    kind is in `cause_kinds` and, according to `_EFFECTS_BY_CAUSE`, can cause `problem`. The last
+    candidate is the problem that `problem.cause` already names.
     """
     kinds = [kind for kind in cause_kinds if problem.kind in _EFFECTS_BY_CAUSE[kind]]
     candidates = (other for kind in kinds for other in by_key.values() if other.kind == kind)
     for cause in filter(None, (*candidates, by_key.get(problem.cause))):
-        # A node that failed long ago, or an old silenced problem, must not hide a new problem.
+        # An effect gets no alert of its own, so a wrong cause would hide a new problem. Accept a
+        # candidate unless it is much older than `problem` and is either a node problem or silenced.
         is_much_older = problem.since_ms - cause.since_ms > SAME_FAULT_WINDOW_MS
         if not (is_much_older and (cause.kind == "node" or cause.silenced_until_ms)):
             return _find_root_cause(cause, by_key, cause_kinds) or cause.key
@@ -392,18 +416,20 @@ def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
     target_name = context.node_name(request.target)
     if progress is None:
         return f"{target_name} has not seen the request yet"
+    # In the "seen" state, the target knows of the request but has not started the move yet.
     if progress.state == "seen":
         return f"{target_name} is checking with Pacemaker whether it can run {resource}"
     nodes = context.state.verified_nodes.values()
-    states = sorted((node.name, context.resource_state(node)) for node in nodes)
-    summary = join_names(f"{state} on {name}" for name, state in states)
+    resource_states = sorted((node.name, context.resource_state(node)) for node in nodes)
+    summary = join_names(f"{status} on {name}" for name, status in resource_states)
     return f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"
 
 
 def _get_service_name(context: RuleContext) -> str:
     """Return the resource name that identifies the floating IP's service in problem keys.
 
-    The IPs in a Pacemaker resource group form one service, so they all use the same name.
+    The IPs in a Pacemaker resource group form one service and need the same name. The name of the
+    group's alphabetically first resource is used.
     """
     return min(address.resource for address in context.group)
 
@@ -412,7 +438,7 @@ def _get_service_name(context: RuleContext) -> str:
 class _ProblemFinder:
     """Detects the individual problems of a cluster.
 
-    The results may contain the same key more than once. `find_problems` merges and sorts them.
+    The results might contain the same key more than once. `find_problems` merges and sorts them.
 
     Attributes:
         state: The cluster's state.
@@ -429,6 +455,7 @@ class _ProblemFinder:
         tag_errors = [sanitize(error) for error in self.last_check.tag_errors]
         reports = [node.report for node in self.state.verified_nodes.values() if node.report]
         is_in_use = any(now_ms - report.sent_at_ms < HOUR_MS for report in reports)
+        # A missing floating IP is a problem only if a node has reported within the last hour.
         if is_in_use and not self.state.addresses:
             message = "the cluster has no floating IP"
             reason = f"no usable address is tagged eip-arbiter:cluster={self.state.cluster_id}"
@@ -444,8 +471,8 @@ class _ProblemFinder:
         # Cluster-wide checks need a context, but any IP's context gives the same result.
         if self.addresses:
             yield from self._check_cluster_wide(self.addresses[0].context)
-        # `state.addresses` includes IPs that are no longer in use. They count here, because their
-        # resource names still block a new IP.
+        # This condition uses `state.addresses`, which also includes IPs that are no longer in use.
+        # Such an IP keeps its resource name, so tagging a new IP with that name causes a tag error.
         if self.state.addresses and tag_errors:
             yield self._build("tags", "", "an address tag was not applied", *tag_errors)
 
@@ -485,6 +512,7 @@ class _ProblemFinder:
         if request := address.request:
             target = context.node_name(request.target)
             message = f"the service is being moved to {target} at an operator's request"
+            # The request needs to name the resource only if the cluster has several IPs.
             selector = {"resource": address.resource} if len(self.state.addresses) > 1 else {}
             remediation = {"action": "cancel", **selector}
             progress = describe_progress(context, request)
@@ -502,7 +530,8 @@ class _ProblemFinder:
         if names:
             message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
             details = f"{holder.name} keeps the floating IP", "check the network between the nodes"
-            # If another node has requested the IP, the arbiter's refusal dates the split-brain.
+            # If another node has requested the IP, the time at which the arbiter refused that
+            # request is used as the start of the split-brain. Otherwise, the start is unknown (0).
             refusal = context.address.replies.get(context.address.split_brain_claimant or "")
             problem = self._build("split-brain", "", message, *details, severity=WARNING)
             yield replace(
@@ -516,8 +545,11 @@ class _ProblemFinder:
             return
         resource = context.address.resource
         reported = readiness.get_reported_resource(context, node)
-        # An outage or a waiting move already reports that the service is not running.
+        # During an outage, or while a move waits for its target to run the service, another problem
+        # already shows that the service is not running. This method then does not repeat that.
         is_explained = health.outage or context.move_blocked_by
+        # Below, `could_run` is False if Pacemaker would not run the resource on this node, and None
+        # if that is unknown. False is expected while a failover request is moving the service away.
         reason = unreachable_reason(context, node) or context.unavailable_reason(node)
         if reason is None and reported.state == "unknown":
             advice = "Check the resources setting of its agent"
@@ -535,21 +567,25 @@ class _ProblemFinder:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
         context, prediction = health.context, health.readiness
         has_request = context.request_address.request is not None
-        # Faulty nodes come first, so that their problems can be the cause of later problems.
+        # Faulty nodes are sorted before nodes that are excluded on purpose. The loop records the
+        # first warning in `first_warning_key`, and later problems can name that warning as their
+        # cause. The key is "" until there is a warning.
         standbys = readiness.list_standby_nodes(context)
         standbys.sort(key=lambda node: is_excluded_on_purpose(context, node, health.findings))
         first_warning_key = ""
         for node in standbys:
             reason = prediction.node_reasons.get(node.instance_id)
             is_intended = is_excluded_on_purpose(context, node, health.findings)
-            # A lost standby node deserves a warning even if another node can still take over.
+            # A node gets a warning if it blocks the failover. An unreachable or partitioned node
+            # gets a warning even if another node can still take over.
             is_serious = (
                 node.instance_id in prediction.blocking_nodes
                 or unreachable_reason(context, node)
                 or readiness.partitioned_reason(context, node)
             )
-            # An intended exclusion is a problem only if it blocks a failover, and only if no
-            # pending failover request could explain it.
+            # A faulty node is always a problem. A node that is excluded on purpose is a problem
+            # only if it blocks a failover and no failover request is pending, because a pending
+            # request could be the reason for the exclusion.
             if reason and (not is_intended or (is_serious and not has_request)):
                 message, severity = f"{node.name} cannot take over", WARNING if is_serious else INFO
                 problem = self._build_for_node(context, node, message, reason, severity=severity)
@@ -560,7 +596,8 @@ class _ProblemFinder:
             message = "a failover would not work"
             if prediction.verdict != "no":
                 message = "it is unknown whether a failover would work"
-            # A lost node can explain why Pacemaker would lose quorum, but not why a tag is missing.
+            # A faulty standby node can be the cause, for example if Pacemaker would lose quorum
+            # without that node. A faulty node never explains why the IP has lost its tag.
             cause = "" if health.findings.is_untagged else first_warning_key
             service = _get_service_name(context)
             yield self._build(
@@ -642,15 +679,16 @@ class _ProblemFinder:
         Args:
             kind: The kind of problem, which is a key of `RUNBOOK_SECTIONS`.
             subject: The affected resource name or instance ID, or "" for the whole cluster.
-            message: The summary, without a period. Unless it is critical, it gets a prefix that
-                names the cluster.
+            message: The summary, without a period. The cluster's name is added as a prefix,
+                unless the severity is critical.
             *details: Explanations and advice. Each is capitalized and ended with a period.
             severity: One of `SEVERITIES`.
             **fields: Other `Problem` attributes.
         """
         cluster = self.state.cluster_id
         prefix = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
-        # Node names, resource names and instance IDs keep their case at the start of a sentence.
+        # A detail is not capitalized if it starts with a node name, a resource name or an instance
+        # ID, because capitalizing would change the name.
         node_names = (node.name for node in self.state.nodes.values())
         names = (*node_names, *self.state.addresses, *self.state.nodes)
         texts = (text if text.startswith(names) else text[0].upper() + text[1:] for text in details)

@@ -13,6 +13,14 @@ Terms:
 - A node *claims* the IP by reporting that Pacemaker is starting or running the resource there.
 - A node *suspects* a peer after it loses contact with that peer in Corosync.
 - A *failover request* is an operator's request to move the service to a specific node.
+- A *dry run* asks EC2 whether a move of the IP to a node would be allowed, without moving the IP.
+
+A node's report includes two predictions by Pacemaker, each of which is None if it is unknown:
+
+- `could_run` is True if Pacemaker would run the resource on this node in a failover, and False if
+  it would not.
+- `next_node` names the node that would run the resource if the holder failed. It is "" if no node
+  would run the resource.
 
 Functions whose names end in `_reason` return a phrase that follows a node's name in a message, such
 as "is in standby mode".
@@ -33,7 +41,7 @@ from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import format_age, join_names, quote_untrusted, sanitize
 
 DESCRIBE_LAG_MS = 60_000
-"""How long after a move EC2 and the instance metadata may still show the IP's old location."""
+"""How long after a move EC2 and the instance metadata might still show the IP's old location."""
 OVERRIDDEN_BY_FORCE = frozenset(
     {
         ReasonCode.BANNED_BY_COMMAND,
@@ -43,7 +51,7 @@ OVERRIDDEN_BY_FORCE = frozenset(
         ReasonCode.START_RETRYING,
     }
 )
-"""Pacemaker's reasons for not running a resource that a forced failover can override."""
+"""The reason codes that a forced failover can override. Each explains why a resource cannot run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +62,11 @@ class Readiness:
         verdict: "yes", "no" or "unknown".
         node_reasons: Why a standby node cannot take over, by instance ID. Each reason is a phrase
             that follows the node's name. Nodes that are ready have no entry.
-        next_nodes: The name of the node on which Pacemaker would start the resource, by the name of
-            the standby node that predicts this. "" means that the resource would not start.
+        next_nodes: Each standby node's prediction of where Pacemaker would start the resource. The
+            key is the name of the predicting node. The value is the name of the predicted node, or
+            "" if the resource would not start.
         blocking_nodes: The instance IDs of the standby nodes that cause a verdict of "no".
-        reason: An explanation of the verdict beyond `node_reasons`, or "".
+        reason: An explanation of the verdict beyond `node_reasons`, or "" if there is none.
     """
 
     verdict: str = "yes"
@@ -74,7 +83,7 @@ class Outage:
     Attributes:
         reason: Why the service is down.
         since_ms: When the outage began, in milliseconds since the epoch, or 0 if that is unknown.
-        is_confirmed: False if the nodes may only have lost contact with AWS.
+        is_confirmed: False if the service might still be running on a node that cannot reach AWS.
     """
 
     reason: str
@@ -100,7 +109,8 @@ def list_reachable_reports(context: RuleContext) -> list[LastReport]:
 def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
     """Return the status of the IP's resource from the node's last report.
 
-    The state is "unknown" if the node has not reported on the resource.
+    If the node has not reported on the resource, the result has the state "unknown" and a duration
+    of 0.
     """
     resources = node.report.resources if node.report else {}
     return resources.get(context.address.resource, ResourceState("unknown", 0))
@@ -111,11 +121,11 @@ def not_ready_reason(
 ) -> str | None:
     """Return why the node is not ready to take over the IP, or None if it is ready.
 
-    A node that would lose its own Elastic IP counts as not ready. The arbiter still fails over to
-    such a node as a last resort, so operators need to be warned. Failed EC2 dry runs are considered
-    only if `findings` is given.
+    Moving the IP to a node can displace an Elastic IP that the node already has. The arbiter still
+    fails over to such a node as a last resort, but the node counts as not ready, so that operators
+    are warned. Failed EC2 dry runs are considered only if `findings` is given.
     """
-    code = findings.dry_run_errors.get(node.instance_id) if findings else None
+    dry_run_error = findings.dry_run_errors.get(node.instance_id) if findings else None
     reason = (
         unreachable_reason(context, node)
         or context.unavailable_reason(node)
@@ -124,8 +134,8 @@ def not_ready_reason(
         or cannot_run_reason(context, node)
         or context.cannot_take_over_reason(node)
     )
-    if code and not reason:
-        return f"cannot get the floating IP: an EC2 dry run failed with {sanitize(code)}"
+    if dry_run_error and not reason:
+        return f"cannot get the floating IP: an EC2 dry run failed with {sanitize(dry_run_error)}"
     return reason
 
 
@@ -133,8 +143,8 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
     """Return why the node is considered unreachable, or None if it is reachable.
 
     A node is unreachable if its report is overdue, if EC2 shows it as shutting down or off, or if a
-    peer has lost contact with it since its last report. A peer usually notices a failure before the
-    node's next report is overdue.
+    peer has lost contact with it since its last report. The last condition detects a failure
+    sooner, because a peer usually notices the failure before the node's next report is overdue.
     """
     if not context.is_fresh(node) or liveness.shutdown_state(node):
         return context.unavailable_reason(node)
@@ -143,7 +153,11 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
 
 
 def partitioned_reason(context: RuleContext, node: Node) -> str | None:
-    """Return a reason if the node lacks quorum and cannot reach a holder that has quorum."""
+    """Return a reason if the node has lost both quorum and contact with the holder.
+
+    The result is None if the node has quorum or can reach the holder. The result is also None if
+    the holder is missing, is unreachable or lacks quorum itself.
+    """
     holder = context.holder
     members = node.report.members if node.report else ()
     if holder is None or holder.name in members or unreachable_reason(context, holder):
@@ -169,13 +183,16 @@ def format_pacemaker_reason(reported: ResourceState) -> str:
 def is_split_from_holder(context: RuleContext, node: Node) -> bool:
     """Return True if the node is in a split-brain with the IP's holder.
 
-    Such a node is still reporting, and acts as if it may run the service without the holder.
+    Such a node is still reporting, and acts as if it were allowed to run the service without the
+    holder.
     """
     report, holder_name = node.report, context.node_name(context.address.holder)
     if report is None or unreachable_reason(context, node):
         return False
     has_lost_holder = holder_name not in report.members and report.pacemaker_state == "online"
-    # A node that has lost quorum does not start the service, so it causes no split-brain.
+    # The node is in a split-brain if the arbiter has already recorded its claim as one. A node that
+    # has lost contact with the holder also counts, unless the node has lost quorum too, because
+    # Pacemaker does not start the service without quorum.
     return node.instance_id == context.address.split_brain_claimant or (
         has_lost_holder and not partitioned_reason(context, node)
     )
@@ -195,7 +212,8 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
     if fault or node.instance_id in findings.dry_run_errors:
         return False
     reported = get_reported_resource(context, node)
-    # An unknown reason may be a failure, so it must not hide the node's problem.
+    # If Pacemaker would not run the resource and the reason is unknown, the cause might be a
+    # failure. Treat that case as a fault, so that the node's problem is not hidden.
     if reported.could_run is False and reported.reason_code in (None, ReasonCode.UNKNOWN):
         return False
     has_failed = reported.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
@@ -205,15 +223,21 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
 def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
     """Return the sorted names of the nodes that could not request the quorum device's vote.
 
-    The list is empty unless the cluster uses the quorum device and its membership is intact. A
-    report has a `ballot` only if the node uses the quorum device.
+    The quorum device is the arbiter's vote in Corosync. A node's report has a `ballot` only if the
+    node uses the quorum device. The list is empty unless at least one reachable node uses the
+    quorum device, has a peer and suspects no peer.
     """
     nodes = context.state.verified_nodes.values()
     reports = list_reachable_reports(context)
-    if not any(last.ballot and len(last.members) > 1 and not last.suspects for last in reports):
+    if not any(
+        report.ballot and len(report.members) > 1 and not report.suspects for report in reports
+    ):
         return []
     return sorted(
-        node.name for node in nodes if unreachable_reason(context, node) or not node.ballot.ring
+        # A `ring` of 0 means that the node's quorum device is missing or not working.
+        node.name
+        for node in nodes
+        if unreachable_reason(context, node) or not node.ballot.ring
     )
 
 
@@ -238,13 +262,15 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
         return replace(result, reason=blocker)
     if not ready:
         return replace(result, blocking_nodes=tuple(node_reasons))
-    # A ready node does not help if Pacemaker would choose a different node, or no node at all.
+    # Pacemaker chooses where the service starts. The failover therefore fails if any standby node
+    # predicts that Pacemaker would choose a node that is not ready, or no node at all.
     if unusable := {reporter: name for reporter, name in next_nodes.items() if name not in ready}:
         blocking = [node.instance_id for node in standbys if node.name in unusable.values()]
         reporter = min(unusable)
         reason = _describe_bad_placement(context, reporter, unusable[reporter])
         return replace(result, blocking_nodes=blocking, reason=reason)
-    # The verdict is "yes" only if a next node is known and has checked that it can run the service.
+    # The verdict is "yes" only if there is a predicted node and every predicted node has reported
+    # whether it could run the resource. Otherwise, the verdict is "unknown".
     targets = [ready[name] for name in next_nodes.values()]
     unconfirmed = [node for node in targets if not _has_prediction(context, node)]
     if not targets:
@@ -257,7 +283,7 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
 
 
 def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
-    """Return what would prevent a failover regardless of the target node, or None."""
+    """Return why a failover to any node would fail, or None if there is no such general reason."""
     address = context.address
     if findings.is_untagged:
         return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
@@ -266,12 +292,13 @@ def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> s
     if not list_standby_nodes(context):
         return "the cluster has no other node"
     if context.holder is None:
-        in_use = liveness.in_use_reason(context.state, address, context.now_ms)
+        stay_reason = liveness.in_use_reason(context.state, address, context.now_ms)
         unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
-        return f"the nodes {in_use or unrequested}"
+        return f"the nodes {stay_reason or unrequested}"
     nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
     for node in nodes:
-        # Reports identify peers by name, so the arbiter cannot distinguish nodes with equal names.
+        # Reports identify peers by name, so the arbiter cannot distinguish two nodes that have the
+        # same name. A duplicate name therefore counts as a blocker.
         instance_ids = sorted(other.instance_id for other in nodes if other.name == node.name)
         if len(instance_ids) > 1:
             return f"{join_names(instance_ids)} both report as {node.name}"
@@ -304,11 +331,16 @@ def _predict_next_nodes(context: RuleContext, ready: Mapping[str, Node]) -> dict
         if unreachable_reason(context, node) or partitioned_reason(context, node):
             continue
         reported = get_reported_resource(context, node)
-        name = node.name if context.is_claiming(node) else reported.next_node
-        # A prediction that names the holder does not show what happens if the holder fails.
-        if name not in (None, context.node_name(context.address.holder)):
-            # The arbiter refuses a start on an ineligible node, so Pacemaker tries another node.
-            next_nodes[node.name] = min(ready) if ready and name in ineligible else name or ""
+        predicted = node.name if context.is_claiming(node) else reported.next_node
+        # Use only a prediction that exists and does not name the holder. A prediction that names
+        # the holder does not show what would happen if the holder failed.
+        if predicted not in (None, context.node_name(context.address.holder)):
+            # The arbiter never gives the IP to an ineligible node automatically. A start on such a
+            # node fails, and Pacemaker then tries another node. Assume that Pacemaker ends up on
+            # the ready node whose name sorts first.
+            next_nodes[node.name] = (
+                min(ready) if ready and predicted in ineligible else (predicted or "")
+            )
     return next_nodes
 
 
@@ -344,9 +376,9 @@ def _describe_bad_placement(context: RuleContext, reporter: str, target: str) ->
 
 
 def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
-    """Return the IP's current outage, or None if a node is or may be serving the IP.
+    """Return the IP's current outage, or None if the IP is being served or might be.
 
-    Missing information alone does not confirm an outage, because a holder may still be serving
+    Missing information alone does not confirm an outage, because a holder might still be serving
     while its agent is not reporting or cannot query Pacemaker.
     """
     address, nodes = context.address, context.state.verified_nodes.values()
@@ -354,10 +386,11 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     node = context.location or next(nodes_with_ip, None)
     if node is None:
         unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
-        # An IP on a network interface outside the cluster may be served there.
+        # No node has the IP. If the IP is on a network interface outside the cluster, it might be
+        # served there, so only an IP without any interface counts as an outage.
         return None if address.interface_id else unassigned
-    # During a migration to the arbiter, the cluster is paused and another resource agent manages
-    # the IP, so the IP has no holder.
+    # While a cluster is being migrated to the arbiter, the cluster is paused and its previous
+    # resource agent still moves the IP. The IP has no holder then, which is not an outage.
     if context.holder is None and context.is_paused:
         return None
     if any(_is_serving_after_manual_move(context, other) for other in list_standby_nodes(context)):
@@ -369,7 +402,8 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
 def _is_serving_after_manual_move(context: RuleContext, node: Node) -> bool:
     """Return True if both the service and the IP were moved to this standby node manually."""
     report, address = node.report, context.address
-    # Shortly after a move, the previous holder's instance metadata may still show the IP.
+    # Shortly after a move, the previous holder's instance metadata might still show the IP. A
+    # report from that period is therefore no evidence of a manual move.
     if report is None or report.sent_at_ms - address.changed_at_ms < DESCRIBE_LAG_MS:
         return False
     has_ip = address.ip in (report.public_ips or ())
@@ -378,25 +412,34 @@ def _is_serving_after_manual_move(context: RuleContext, node: Node) -> bool:
 
 
 def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
-    """Return an outage if `node`, which has the IP, appears to be down, or else None.
+    """Return an outage if `node` appears to be down, or else None.
 
-    The outage is unconfirmed if the node is unreachable but no peer can report on it.
+    `node` is the node that has the IP. The outage is unconfirmed if the node is unreachable and no
+    peer is able to report whether the node is still in Corosync.
     """
     reason = unreachable_reason(context, node)
     since_ms = node.report.sent_at_ms if node.report else 0
+    # Two cases need no evidence from peers. A reachable node has no outage, and a node that EC2
+    # shows as shutting down or off has a confirmed outage.
     if reason is None or liveness.shutdown_state(node):
         return Outage(f"{node.name} {reason}", since_ms) if reason else None
     reports = list_reachable_reports(context)
-    peers = [report for report in reports if report.pacemaker_state not in ("offline", "unknown")]
-    # If a peer still sees the node in Corosync, only the node's reports are missing.
-    if any(node.name in peer.members and node.name not in peer.suspects for peer in peers):
+    peer_reports = [
+        report for report in reports if report.pacemaker_state not in ("offline", "unknown")
+    ]
+    # If a peer still sees the node in Corosync, the node is alive and only its reports are missing.
+    # That is not an outage.
+    if any(node.name in peer.members and node.name not in peer.suspects for peer in peer_reports):
         return None
-    # A peer may have lost contact because of a split-brain. In that case, the node reports again
-    # within the challenge timeout, so wait that long unless the node's report is already overdue.
+    # A peer loses contact with the node if the node has died, but also in a split-brain. In a
+    # split-brain, the node is alive and reports again within `challenge_timeout_ms`. There is
+    # therefore no outage yet if a peer lost contact less than that time ago. The wait is skipped if
+    # the node's report is already overdue. `suspects` holds the milliseconds since the loss of
+    # contact, and the default makes the comparison false for a peer that does not suspect the node.
     wait_ms = context.policy.challenge_timeout_ms if context.is_fresh(node) else 0
-    if any(peer.suspects.get(node.name, wait_ms) < wait_ms for peer in peers):
+    if any(peer.suspects.get(node.name, wait_ms) < wait_ms for peer in peer_reports):
         return None
-    return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peers))
+    return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peer_reports))
 
 
 def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
@@ -404,14 +447,16 @@ def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage 
     address = context.address
     ip, holder_name = address.ip, context.node_name(address.holder)
     report = context.holder.report if context.holder else None
-    # Instance metadata shows Elastic IPs, but not IPs that are routed to the node. Routed IPs have
-    # no private IP index.
+    # Instance metadata shows Elastic IPs, but not overlay IPs, which reach the node through route
+    # tables. An overlay IP has no `private_ip_index`. `metadata_ips` is None if the metadata is
+    # unavailable or cannot show this IP.
     metadata_ips = report.public_ips if report and address.private_ip_index is not None else None
-    # Findings from before the IP's last change are out of date.
+    # Findings from before the IP's last change are out of date, so only later findings count.
     is_misplaced = findings.wrong_location and findings.at_ms >= address.changed_at_ms
     if context.move_blocked_by:
-        # The move is waiting because its target is not running the service. Traffic may go to the
-        # target anyway if an earlier EC2 call timed out but succeeded, or changed only some routes.
+        # The move is waiting because its target is not running the service. That is an outage only
+        # if traffic already goes to the target. Traffic can go there if an earlier EC2 call timed
+        # out but succeeded, or if the call changed only some of the routes.
         has_moved = context.location is context.holder or is_misplaced
         reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
         return Outage(reason, 0) if has_moved else None
@@ -425,7 +470,10 @@ def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage 
     if is_misplaced:
         age = format_age(context.now_ms - findings.at_ms)
         return Outage(f"{reason}: EC2 showed it {findings.wrong_location} {age}", 0)
-    # Trust the holder's metadata only if it has had time to update and EC2 has not disproved it.
+    # An IP that is missing from the holder's metadata is an outage only if the metadata can be
+    # trusted. First, the metadata must have had time to update since the last move. Second,
+    # `false_drift_count` must be 0. That field counts the consecutive times that the metadata
+    # lacked the IP although EC2 had the IP on the holder.
     is_current = report is not None and report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
     is_missing = metadata_ips is not None and ip not in metadata_ips
     return (
@@ -434,11 +482,16 @@ def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage 
 
 
 def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
-    """Return an outage if `node`, which has the IP, reports that the service is not running."""
+    """Return an outage if `node` reports that the service is not running, or else None.
+
+    `node` is the node that has the IP.
+    """
     reported, resource = get_reported_resource(context, node), context.address.resource
     is_unconfigured = reported.reason_code is ReasonCode.RESOURCE_MISSING
     if node.report is None or unreachable_reason(context, node) or is_unconfigured:
         return None
+    # `for_ms` is how long the resource had been in its state when the report was sent. The outage
+    # on this node cannot have begun before the IP's last change.
     since_ms = max(node.report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
     if reported.state == "starting":
         return Outage(f"{node.name} is starting {resource}", since_ms)
@@ -446,9 +499,10 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         reason = not_ready_reason(context, node) or f"is not running {resource}"
         return Outage(f"{node.name} {reason}", since_ms)
     is_running = reported.state == "started" and node.report.pacemaker_state == "online"
-    # If the IP's resource is running although Pacemaker reports that the node cannot run the
-    # service, another part of the service is down, unless the service is being moved on purpose.
-    # An unknown reason may also be a planned move, so it is not evidence of an outage.
+    # The IP's resource can be running while Pacemaker reports that the node cannot run it
+    # (`could_run` is False). That normally means that another part of the service is down, which is
+    # an outage. However, a planned move looks the same. There is therefore no outage if a failover
+    # request is pending, if an operator has banned the resource, or if the reason is unknown.
     planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
     may_be_planned = context.request_address.request or reported.reason_code in planned_codes
     if is_running and reported.could_run is False and not may_be_planned:
@@ -467,16 +521,18 @@ def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]
         elif context.is_claiming(node) and not reason:
             reason = f"is starting {context.address.resource}"
         messages += [f"{node.name} {reason}"] if reason else []
-    # During a move, the general reason would only repeat the reason for the outage.
+    # `readiness.reason` applies to the failover as a whole. It is added only if no move is in
+    # progress, because during a move it would repeat the reason for the outage.
     has_general_reason = readiness.verdict == "no" and readiness.reason and not context.is_moving
     return [*messages, readiness.reason] if has_general_reason else messages
 
 
 def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str, Any]:
-    """Return the API request, without the cluster ID, to recommend during an outage.
+    """Return the API request that operators should send during an outage.
 
-    The action is "resume" or "failover" if that would end the outage, and "status" if recovery is
-    already in progress. Otherwise it is "doctor", which runs diagnostics.
+    The request omits the cluster ID. The action is "resume" or "failover" if that would end the
+    outage, and "status" if recovery is already in progress. Otherwise it is "doctor", which runs
+    diagnostics.
     """
     is_ip_misplaced = _find_address_outage(context, findings) is not None
     standbys = list_standby_nodes(context)
@@ -490,13 +546,13 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     )
     if is_ip_misplaced or is_starting or context.request_address.request:
         return {"action": "doctor" if is_ip_misplaced else "status"}
-    # Prefer a ready node, because an operator may have excluded the other nodes on purpose.
+    # Sort the ready nodes first, because an operator might have excluded the others on purpose.
     nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
     if target is None:
         return {"action": "doctor"}
-    # Use the instance ID if the name is ambiguous, or if it contains a dot, because email and chat
-    # programs could display such a name as a link.
+    # The target's name is used only if it is unique and has no dot. Otherwise, the instance ID is
+    # used. Email and chat programs might display a name with a dot as a link.
     is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
     selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
     name = target.name if is_name_usable else target.instance_id
@@ -506,7 +562,8 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
 def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
     """Return True if the node is reachable and needs the IP to start or run the service.
 
-    This includes a node whose start failed and which Pacemaker still bans for that failure.
+    A node also counts if its start failed and Pacemaker still bans the resource from the node
+    because of that failure. The report's `claim` field stays set during such a ban.
     """
     return not unreachable_reason(context, node) and (
         context.is_claiming(node) or get_reported_resource(context, node).claim is not None
@@ -526,6 +583,7 @@ def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings)
     ):
         return False
     if reported.reason_code is None:
-        # An empty `next_node` means that Pacemaker would not start the resource on any node.
+        # Without a reason code, recommend the node unless a prediction is negative. A `could_run`
+        # of False rules out this node, and a `next_node` of "" rules out every node.
         return reported.could_run is not False and reported.next_node != ""
     return reported.reason_code in OVERRIDDEN_BY_FORCE
