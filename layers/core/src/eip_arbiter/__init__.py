@@ -4,7 +4,7 @@ Pacemaker decides where a service runs. An agent on each node reports the node's
 to AWS Lambda, and the arbiter moves the floating IP to the node that runs the service. The state of
 each cluster is one DynamoDB item.
 
-Packages and modules, each of which imports only those that are listed after it:
+Packages and modules (each one imports only from those listed after it):
     app: Creates the settings, the logger and the AWS clients that all Lambda functions share.
     aws: The adapters for DynamoDB, EC2, EventBridge, the log and the metrics.
     api: The Lambda function that runs operators' commands, such as `status` and `failover`.
@@ -47,7 +47,7 @@ Terms:
     challenge: A period in which a node claims an address or cannot reach another node. The holder
         must report during a challenge in order to keep the address.
     failover request: An operator's request to move the service to a certain node.
-    drift: A difference between the holder and the node on which EC2 has the address.
+    drift: The condition in which an address's actual location in EC2 is not its holder.
     outbox: History entries that are stored in the state until they are copied to the history.
     quorum device: The arbiter's tie-breaking vote in Corosync, for clusters with two nodes.
 """

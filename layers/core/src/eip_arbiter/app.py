@@ -1,7 +1,7 @@
 """Creates the settings, the logger and the AWS clients that the four Lambda functions share.
 
-It also builds the `Arbiter`, the control loop that decides which node gets a floating IP and then
-moves the IP in EC2.
+This module also builds the `Arbiter`, the control loop that decides which node gets a floating IP
+and then moves the IP in EC2.
 
 The arbitration function imports this module, and a slow cold start of that function can delay a
 failover. This module must therefore not import code that only the other functions need. Each
@@ -50,8 +50,8 @@ class App:
 
     def __init__(self, environment: Mapping[str, str], create_client: Callable[..., Any]) -> None:
         self.settings = read_settings(environment)
-        # Set up logging before creating the first client. Otherwise, botocore would log where it
-        # found its credentials.
+        # Set up logging before creating the first client. Otherwise, botocore would add an unwanted
+        # line to the log that says where it found its credentials.
         self.telemetry = PowertoolsTelemetry(self.settings.stack_name)
         self.dynamodb: DynamoDBClient = create_client("dynamodb", config=DYNAMODB_CONFIG)
         self._create_client = create_client
@@ -94,8 +94,9 @@ def build_arbiter(
         ec2: The client that looks up instances and moves Elastic IPs.
         telemetry: Writes logs and metrics.
         events: The client that publishes notifications to EventBridge.
-        for_routes: Creates the EC2 clients that read and change route tables, if the stack moves
-            private IPs by changing routes. By default, those clients are based on `settings`.
+        for_routes: A factory for the EC2 clients that read and change route tables. It is used
+            only if the stack moves private IPs by changing routes. If None, the clients are
+            created from `settings`.
     """
     ec2_adapter = build_ec2(settings, ec2, for_routes)
     return Arbiter(

@@ -18,12 +18,12 @@ EC2_CONNECT_SECONDS = 1
 EC2_READ_SECONDS = 5
 """The timeout for EC2's response.
 
-It is generous because AWS publishes no latency for AssociateAddress, and because floating IPs are
-often moved while an Availability Zone is impaired.
+It is generous for two reasons. AWS does not publish how long AssociateAddress can take. Also,
+floating IPs are often moved while an Availability Zone is impaired, when EC2 might respond slowly.
 """
 
 EC2_RETRY_WINDOW_SECONDS = 1
-"""A failed EC2 call is retried once, if the retry can start within this time of the first attempt.
+"""How soon after the first attempt a retry must start. A failed EC2 call is retried at most once.
 
 The retry is safe, because repeating a call that EC2 has already run does no harm. botocore's own
 retries are disabled, because they wait for up to 6 s if the response has an `x-amz-retry-after`
@@ -67,7 +67,7 @@ class Settings:
             function's own role.
         stack_name: The name of the CloudFormation stack.
         topic_arn: The ARN of the SNS topic for alerts.
-        runbook_url: The URL of the runbook that alerts link to. It may be empty.
+        runbook_url: The URL of the runbook that alerts link to, or "" if there is no runbook.
     """
 
     table_name: str

@@ -4,8 +4,9 @@ The `aws` package implements these protocols, and the tests replace them with fa
 outcomes, such as a stale report or a lost race, are return values and not exceptions.
 
 `arbitration` catches `Ec2Error`, because a failed move must be logged and left for a later retry.
-`StoreError` is caught for operators' commands and for history writes. While a report is processed,
-a `StoreError` fails the invocation, which is safe because the next report has the same information.
+`StoreError` is caught for operators' commands and for history writes. While a node's report is
+processed, a `StoreError` fails the invocation. No information is lost, because every report has the
+node's complete view of the cluster, and the node soon sends the next one.
 
 Terms:
     address: A floating IP, which is either an Elastic IP or an overlay IP.
@@ -14,7 +15,8 @@ Terms:
     grant: A committed decision that assigns an address to a node, which is called the holder.
     term: A counter of an address that increases with each grant.
     outbox: History entries that are stored in the state until they are copied to the history.
-    tombstone: The position of a removed node's last report, which is kept to reject older reports.
+    tombstone: A record that identifies a removed node's last report, so that older reports from
+        that node can still be rejected.
 """
 
 from __future__ import annotations
@@ -83,14 +85,14 @@ class Conflict:
 
     Attributes:
         may_have_committed: True if the client retried the write and other writers have changed the
-            state since. In that case, the first attempt may have succeeded.
+            state since. In that case, the first attempt might have succeeded.
     """
 
     may_have_committed: bool = False
 
 
 class StoreError(Exception):
-    """DynamoDB rejected a call or did not respond. A write may still have been applied."""
+    """DynamoDB rejected a call or did not respond. A write might still have been applied."""
 
 
 class Store(Protocol):
@@ -135,12 +137,13 @@ class Store(Protocol):
         """Add a node to a cluster or update the node, and create the cluster if necessary.
 
         `addresses` are stored only if the cluster has no addresses yet. Two nodes of a new cluster
-        may register at the same time and read different tags. The second node's addresses are then
-        ignored here, and `arbitration.discovery` later updates the state to match the tags.
+        can register at the same time with different `addresses`, because each registration reads
+        the addresses' tags from EC2. The second node's addresses are then ignored here, and
+        `arbitration.discovery` later updates the state to match the tags.
 
         Returns:
-            The ID of the cluster that the instance was registered in before, which may equal
-            `cluster_id`, or None if the instance was not registered.
+            The ID of the cluster that the instance was registered in before this call. That ID can
+            equal `cluster_id`. The result is None if the instance was not registered before.
         """
 
     def write(
@@ -152,16 +155,17 @@ class Store(Protocol):
     ) -> Committed | Conflict:
         """Replace `before` with `after` and increment the version, as one compare-and-swap.
 
-        Only the difference is written, so reports, EC2 events and outbox changes that arrived
-        since `before` was read are kept. The version increases even if there is no difference.
+        Reports, EC2 events and outbox removals are stored without a new version, so some might have
+        been stored since `before` was read. To preserve them, this method writes only the
+        difference between `before` and `after`. The version increases even without a difference.
 
         Args:
             before: The state as the store returned it. Its version must still be current.
             after: The new state. Nodes and outbox entries can be removed here, but not added or
                 changed.
-            read_set: The reports that the change depends on. The write fails if any of their nodes
-                has sent a newer report. Include a removed node's report if `after` has a new
-                tombstone for that node.
+            read_set: The reports that the change depends on. The write fails if the sender of one
+                of these reports has sent a newer report. If `after` adds a tombstone for a node,
+                include that node's report, so that the tombstone identifies its last report.
             entry: A history entry to add to the outbox. Its version must be `before.version + 1`.
         """
 
@@ -170,14 +174,15 @@ class Store(Protocol):
     ) -> Committed | Conflict:
         """Record that EC2 has moved an address, if the same move is still in progress.
 
-        A move is identified by its term, the time of its grant and its deadline. The deadline is
-        included because an invocation that takes over an unfinished move sets a new deadline.
+        A move is identified by its term, the time of its grant and its deadline. Another invocation
+        can take over an unfinished move, and then sets a new deadline. Comparing the deadline keeps
+        the original invocation from confirming a move that was taken over.
 
         Args:
             state: The state in which the move was started.
             address: The address with its new location in EC2.
-            flushed: The versions of the outbox entries to remove in the same write, because they
-                have been copied to the history.
+            flushed: The `version` of each outbox entry that has been copied to the history. The
+                same write removes these entries from the outbox.
         """
 
     def append_history(self, entry: HistoryEntry) -> None:
@@ -209,11 +214,11 @@ class FailureKind(Enum):
     """The meaning of a failed EC2 call. `aws.clients.classify_error` derives it from the error.
 
     Attributes:
-        DENIED: EC2 refuses the call for this node, but may accept it for another node.
+        DENIED: EC2 refuses the call for this node, but might accept it for another node.
         REJECTED: EC2 refuses the call, and would refuse it for any node.
         THROTTLED: EC2 did not run the call because of its rate limit.
         NOT_SENT: No request that changes anything reached EC2.
-        UNKNOWN: EC2 gave no definite response. The call may have taken effect or may do so later.
+        UNKNOWN: EC2 gave no definite response. The call might have taken effect, or still might.
     """
 
     DENIED = "denied"
@@ -239,7 +244,11 @@ class Ec2Error(Exception):
 
     @property
     def is_definite(self) -> bool:
-        """Return True if the call can no longer take effect, so that a retry need not wait."""
+        """Return True if it is certain that the call will not take effect later.
+
+        The caller can then make a new call immediately, without the risk that the old call is
+        applied afterward and undoes the new one.
+        """
         return self.kind is not FailureKind.UNKNOWN
 
     @property
@@ -263,7 +272,8 @@ class Inventory(Protocol):
         """Return the ID of the cluster that an instance is tagged for, and the instance as a node.
 
         The cluster ID is "" if the instance has no cluster tag. `Node.own_elastic_ips` lists all of
-        the instance's Elastic IPs, because this call cannot determine which belong to the cluster.
+        the instance's Elastic IPs, even the cluster's floating IPs, because this call cannot tell
+        the two apart.
 
         The result is None if the instance is unknown to EC2, is terminated, or has no network
         interface.
@@ -310,7 +320,8 @@ class TagScan:
         """Return the tagged addresses of one cluster.
 
         If the lookup failed for a kind of address, the addresses of that kind are copied from
-        `state`. Otherwise, a failed lookup would suggest that their tags had been removed.
+        `state`. Without that copy, they would be missing from the result, and the caller would
+        conclude that their tags had been removed.
         """
         tagged = self.clusters.get(state.cluster_id, TaggedAddresses())
         addresses, associations = list(tagged.addresses), dict(tagged.associations)
@@ -377,17 +388,23 @@ class FloatingIps(Protocol):
             allocation_id: The floating IP's `Address.allocation_id`.
             interface_id: The network interface that receives the floating IP.
             private_ip: The interface's private IP that an Elastic IP maps to.
-            instance_id: The interface's instance if that instance has no other interface, or "".
-                EC2 then accepts either ID as the target, so the other ID is tried if one is denied.
+            instance_id: The ID of the interface's instance, or "" if that instance has several
+                interfaces. For an instance with one interface, EC2 accepts either the instance ID
+                or the interface ID as the target. If the call is denied for one ID, this method
+                tries the other.
             allow_reassociation: If False, EC2 refuses to move an Elastic IP that is associated.
-            trust_describe: True if EC2's eventually consistent Describe calls are known to be up to
-                date. Route tables that already point to the interface are then skipped.
+            trust_describe: True if the caller knows that EC2's Describe calls, which can lag behind
+                changes, are up to date. A route table is then skipped if Describe shows that it
+                already points to the interface. This applies only to overlay IPs.
         """
 
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = "", /
     ) -> str | None:
-        """Return the code with which EC2 would refuse `associate`, or None if it would accept it.
+        """Ask EC2 whether it would accept `associate` with these arguments, and change nothing.
+
+        Returns:
+            The error code if EC2 would refuse the call, or None if EC2 would accept the call.
 
         Raises:
             Ec2Error: The dry run was throttled or got no definite response.
@@ -397,10 +414,10 @@ class FloatingIps(Protocol):
         """Remove exactly this association, or do nothing if it no longer exists."""
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """Wait for `after_ms`, and then return a floating IP's location according to EC2.
+        """Wait `after_ms` milliseconds, and then return a floating IP's location according to EC2.
 
         The result is None if the IP is not associated. EC2 is eventually consistent, so the result
-        may not reflect a recent move.
+        might not reflect a recent move.
         """
 
 

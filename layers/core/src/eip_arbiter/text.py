@@ -33,17 +33,18 @@ def sanitize(text: str) -> str:
     text = text.translate(_SAFE_REPLACEMENTS)
     # Insert a space into mentions (@here), HTML entities (&lt;) and Markdown links ([text](url)).
     text = re.sub(r"(?<![a-zA-Z0-9])@|&(?=#?\w+;)", r"\g<0> ", text).replace("](", "] (")
-    # Break up `eip-arbiter` and `eip-agent` commands, because an operator might mistake them for
-    # the alert's own remediation and run them.
+    # Alerts suggest `eip-arbiter` and `eip-agent` commands to run. An operator might mistake such a
+    # command in untrusted text for a real suggestion, so replace its hyphen with a space.
     return re.sub(r"eip-(?=(arbiter|agent)\s)", "eip ", defang_links(text))
 
 
 def defang_links(text: str) -> str:
     """Keep URLs and domain names from becoming links: `example.com` becomes `example[.]com`.
 
-    Notifications apply this to whole messages, because a node chooses its own name, and the name
-    could be a domain name.
+    Notifications pass their entire message through this function. Node names appear throughout a
+    message, and each node chooses its own name, which could be a domain name.
     """
+    # `\g<0>` is the matched colon or dot.
     return _LINK_SEPARATOR.sub(r"[\g<0>]", text)
 
 
@@ -108,4 +109,5 @@ def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str
     for key, option in (("target", "--to"), ("resource", "--resource")):
         arguments += [option, request[key]] if key in request else []
     arguments += ["--force" if request.get("force") else "", options]
+    # An argument that does not apply is "", which `filter` removes.
     return " ".join(filter(None, arguments))

@@ -10,9 +10,9 @@ Terms:
     holder: The active node, which is the node that a floating IP is assigned to.
     failover request: An operator's pending request to move the service and its IP to another node.
     quorum device: The arbiter's tie-breaking vote in Corosync, which it gives to one node.
-    outbox: History entries that are saved in the same write as a state change, so that they cannot
-        be lost, and are then copied to the history. `silence` and `leave` do not use the outbox;
-        they write their entries directly after the change.
+    outbox: The part of a cluster's state that holds new history entries. An entry is saved there in
+        the same write as its change, so it cannot be lost. Flushing copies it to the history.
+        `silence` and `leave` do not use the outbox; they write to the history after the change.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def pause(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     until_ms = _read_end_time_ms(payload, now_ms, MAX_PAUSE_DAYS)
     audit_note = payload.read_audit_note()
     state = load_cluster(deps.arbiter.store, payload)
-    minutes = -(-(until_ms - now_ms) // 60_000)
+    minutes = -(-(until_ms - now_ms) // 60_000)  # The double negation rounds up.
     effect = "automatic failover is off, and addresses do not follow services that Pacemaker moves"
     message = f"{state.cluster_id} is paused for {minutes} min: {effect}"
     previous_pause = ""
@@ -84,6 +84,7 @@ def pause(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         message += f"; it was previously paused {previous_pause}"
     facts = HistoryFacts(by=payload.operator, until_ms=until_ms)
     entry_message = message + format_suffix(audit_note)
+    # The address is None because the entry is about the whole cluster.
     entry = history.build_entry(state, None, now_ms, "pause", entry_message, facts=facts)
     paused_state = state.with_pause(until_ms, audit_note, previous_pause)
     new_state = require_committed(deps.arbiter.store.write(state, paused_state, entry=entry))
@@ -95,8 +96,9 @@ def pause(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """End the current pause, and immediately make any move that the pause was preventing.
 
-    This action retries write conflicts itself, because the conflicting write may be a new pause.
-    The operator did not ask to end that pause, so the request is then refused.
+    After a write conflict, the API handler normally runs an action again from the start. That is
+    unsafe here: if the conflicting write set a new pause, the second run would end a pause that the
+    operator has not seen. This action therefore retries by itself, and refuses to end a new pause.
 
     Returns:
         `outcome` ("resumed", even if the cluster was not paused) and `message`.
@@ -116,8 +118,9 @@ def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             state, None, now_ms, "resume", message + audit_suffix, facts=facts
         )
         try:
-            outcome = deps.arbiter.store.write(state, state.with_pause(0), entry=entry)
-            new_state = require_committed(outcome)
+            # An end time of 0 means that the cluster is not paused.
+            result = deps.arbiter.store.write(state, state.with_pause(0), entry=entry)
+            new_state = require_committed(result)
         except ConflictError:
             state = load_cluster(deps.arbiter.store, payload)
             # Retry if the pause is unchanged, or if another request has already ended it.
@@ -141,20 +144,22 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         end: If true, end the silence instead. `minutes` and `until` are then not allowed.
 
     Returns:
-        `outcome` ("ok"), `message` and `until_ms`, which is None if the silence was ended.
+        `outcome` ("ok"), `message` and `until_ms`. `until_ms` is None if `end` was set.
     """
     now_ms = deps.arbiter.clock()
     key = payload.read_problem_key("problem")
     audit_suffix = payload.read_audit_suffix()
     should_end = payload.read_bool("end")
+    # Saving an end time of 0 removes a silence.
     until_ms = 0 if should_end else _read_end_time_ms(payload, now_ms, MAX_SILENCE_DAYS)
     state = load_cluster(deps.arbiter.store, payload)
+    # The record of the last scheduled health check also holds the cluster's alerts and silences.
     last_check = deps.fleet.read_last_check(state.cluster_id)
     open_keys = [problem.key for problem in deps.checker.check_cluster(state, last_check).problems]
     if key not in (*open_keys, *last_check.alerts, *last_check.silences):
         choices = ", ".join(open_keys) or "none"
         raise RefusedError(f"{state.cluster_id} has no problem {key}: it has {choices}")
-    # An end time of 0 removes a silence, so the same write also cleans up the expired silences.
+    # Remove the expired silences in the same write, by setting their end times to 0.
     expired = {name: 0 for name, end_ms in last_check.silences.items() if end_ms <= now_ms}
     deps.fleet.save_silences(state.cluster_id, {**expired, key: until_ms})
     status = f"silenced until {format_time(until_ms)}" if until_ms else "no longer silenced"
@@ -201,12 +206,15 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         state, None, now_ms, "remove-node", message + audit_suffix, facts=facts
     )
     new_state = state.without_nodes([node.instance_id])
-    # The write fails if the node has sent a newer report since the state was read.
+    # Passing the version of the node's last report makes the write fail if the node has reported
+    # again since the state was read.
     report_versions = get_report_versions(state, [node.instance_id])
     state = require_committed(deps.arbiter.store.write(state, new_state, report_versions, entry))
     state = deps.arbiter.flush_outbox(state)
-    members = membership.remove_terminated(state, (node.instance_id,))
-    deps.arbiter.discovery.save_membership(state, members)
+    # The list of cluster members is separate from the nodes. Remove the node from that list too, as
+    # if its instance had been terminated.
+    new_membership = membership.remove_terminated(state, (node.instance_id,))
+    deps.arbiter.discovery.save_membership(state, new_membership)
     return {"outcome": "removed", "message": message}
 
 
@@ -216,16 +224,16 @@ def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     The history is kept. The next scheduled health check resolves the cluster's open alerts.
 
     Request fields:
-        gone: The names or instance IDs of nodes that have stopped reporting and, according to the
-            operator, no longer need the arbiter. Optional.
+        gone: An optional list of node names or instance IDs. The operator confirms that these nodes
+            no longer need the arbiter. Listing a node that still reports has no effect.
         dry_run: If true, only check whether the cluster can leave.
 
     Returns:
-        `outcome`, `message` and `known`, which is False if the cluster was not registered. The
+        `outcome`, `message` and `known`. `known` is False if the cluster was not registered. The
         outcome is "removed" if the state was cleared, and "ok" if nothing was changed.
 
     Raises:
-        RefusedError: A node may still depend on the arbiter.
+        RefusedError: A node might still depend on the arbiter.
     """
     now_ms = deps.arbiter.clock()
     cluster_id = payload.read_name("cluster", "a cluster name")
@@ -241,8 +249,10 @@ def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         return {"outcome": "ok", "known": True, "message": f"{cluster_id} can leave"}
     state = deps.arbiter.flush_outbox(state)
     if silences := deps.fleet.read_last_check(cluster_id).silences:
+        # Saving an end time of 0 removes a silence.
         deps.fleet.save_silences(cluster_id, dict.fromkeys(silences, 0))
-    # The new random ID lets the agents detect that the state was reset if the cluster joins again.
+    # The cleared state gets a new random ID. If the cluster registers again later, the changed ID
+    # tells its agents that the state was reset.
     empty_state = state.cleared(secrets.token_hex(4))
     if isinstance(deps.arbiter.store.write(state, empty_state), Conflict):
         raise ConflictError("the state changed concurrently and nothing was done; try again")
@@ -257,10 +267,12 @@ def _read_end_time_ms(payload: Payload, now_ms: int, max_days: int) -> int:
     """Return the end time of a pause or silence, from the request field `minutes` or `until`.
 
     Exactly one of the two fields is required, and the end must be within the next `max_days` days.
-    Otherwise, this function records an error in the payload, and the result must not be used.
+    If the request breaks either rule, this function records an error in the payload and returns a
+    meaningless time. The caller must therefore validate the payload before it uses the result.
     """
     has_until, has_minutes = payload.has_field("until"), payload.has_field("minutes")
     if not has_until:
+        # `minutes` must be between 1 and the number of minutes in `max_days`.
         return now_ms + 60_000 * payload.read_int("minutes", 1, max_days * 24 * 60)
     if has_minutes:
         payload.add_error("specify either until or minutes, not both")
@@ -283,7 +295,10 @@ def _read_end_time_ms(payload: Payload, now_ms: int, max_days: int) -> int:
 
 
 def _describe_pause(state: ClusterState) -> str:
-    """Return a sentence with the current pause's end time, its author and the pause it replaced."""
+    """Return a message that says when the current pause ends and who requested it.
+
+    If the current pause extended an earlier pause, the message also describes the earlier one.
+    """
     notes = [state.paused_by] if state.paused_by else []
     notes += [f"previously paused {state.replaced_pause}"] if state.replaced_pause else []
     until = format_timestamp(state.paused_until_ms)
@@ -293,9 +308,12 @@ def _describe_pause(state: ClusterState) -> str:
 def _check_all_nodes_left(state: ClusterState, retired_nodes: Collection[str], now_ms: int) -> None:
     """Check that no node of the cluster depends on the arbiter anymore.
 
-    A node that has stopped reporting may still be running Pacemaker. A node therefore counts as
-    having left only if its agent reported that it left, EC2 reported that the instance was
-    terminated, or the node has stopped reporting and the operator listed it in `retired_nodes`.
+    A node that has stopped reporting might still run Pacemaker, and so still need the arbiter to
+    move a floating IP. A node therefore counts as having left only in these cases:
+
+    - The node's agent reported that the node has left.
+    - EC2 reported that the instance was terminated.
+    - The node has stopped reporting, and the operator listed the node in `retired_nodes`.
 
     Raises:
         RefusedError: A node has not left. The message lists the active nodes first.
@@ -303,12 +321,14 @@ def _check_all_nodes_left(state: ClusterState, retired_nodes: Collection[str], n
     holders = {address.holder for address in state.addresses.values()}
     nodes = [node for node in state.nodes.values() if not liveness.has_left(node)]
     nodes = [node for node in nodes if liveness.shutdown_state(node) != "terminated"]
+    # Sort the active nodes first (False sorts before True), and then by name.
     nodes.sort(key=lambda node: (node.instance_id not in holders, node.name))
     if reporting := [node.name for node in nodes if liveness.is_fresh(node, now_ms)]:
         raise RefusedError(
             f"the agent is still reporting on {join_names(reporting)}. "
             f"Run on {', then on '.join(reporting)}: {AGENT_LEAVE_COMMAND}"
         )
+    # None of these nodes is reporting. `retired_nodes` can list a node by instance ID or by name.
     nodes = [node for node in nodes if node.instance_id not in retired_nodes]
     if names := [node.name for node in nodes if node.name not in retired_nodes]:
         options = " ".join(f"--gone {name}" for name in names)

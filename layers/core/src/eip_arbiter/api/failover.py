@@ -18,6 +18,8 @@ Terms:
     failover request: A stored request that asks the target node's agent to have Pacemaker start
         the service there. The request is pending until it succeeds, fails, expires or is canceled.
     reconcile: To evaluate the rules on a cluster's state and apply their decisions.
+    dry run: A request with `dry_run` set, which runs the checks and changes nothing.
+    EC2 dry run: A call that asks EC2 whether it would allow a move. Real requests make it too.
     context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
 """
 
@@ -75,7 +77,8 @@ POLL_INTERVAL_SECONDS = 0.25
 MAX_SEARCHED_ENTRIES = 40
 """How many history entries are searched for the outcome of a failover request.
 
-This is enough for the last five requests, which the state remembers, and their moves.
+A caller can repeat any of the last five requests to get its outcome. This number covers the entries
+of those five requests and of the moves that they caused.
 """
 
 FORCE_HINT = "use `force` to override"
@@ -91,7 +94,8 @@ class _Move:
         target: The node to move the IP to.
         force: True to allow a target that automatic failover would skip.
         dry_run: True to run only the checks.
-        audit_suffix: Who asked and why, in parentheses, to append to history messages. May be "".
+        audit_suffix: Who asked and why, in parentheses, to append to history messages. It is ""
+            if the request has neither `by` nor `reason`.
         operator: The operator's name, or "" if the request has none.
     """
 
@@ -138,33 +142,42 @@ class _Move:
 def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """Have Pacemaker move the service and its floating IPs to a node, and wait for the outcome.
 
-    The action is idempotent: a repeated `request_id` only waits for the original request.
+    This function checks that the target can take over, and saves a failover request in the
+    cluster's state. The target's agent then has Pacemaker move the service. Meanwhile, this
+    function polls the state until the request ends or `wait_seconds` have passed.
+
+    A retry is safe. If a request with the same `request_id` is pending or ended recently, no second
+    request is saved, and the response describes the original request.
 
     Request fields:
         target: The name or instance ID of the node to move to. Required.
-        active_node: If given, the request is refused unless this node currently has the IP.
+        active_node: The node that the caller expects to have the IP now. Optional. If that node
+            does not have the IP, the request is refused.
         request_id: The ID of the failover request. The default is Lambda's request ID.
         wait_seconds: How long to wait for the outcome. The default is `MAX_WAIT_SECONDS`.
-        force: If true, allow a target that automatic failover would skip. The target's agent first
-            clears the node's Pacemaker bans, failures and standby mode.
+        force: If true, allow a target that automatic failover would skip. The target's agent then
+            clears whatever keeps Pacemaker from using the node: bans, failures and standby mode.
         dry_run: If true, only check whether the request would be accepted.
 
     Returns:
-        `outcome`, `message`, `to` (the target's name) and, except in a dry run, `request` (the ID).
-        The outcome is one of:
+        A response with `outcome`, `message` and `to`, which is the target's name. Unless `dry_run`
+        is set, the response also has `request`, which is the request ID. The outcome is one of:
 
         - "moved": The target runs the service and has the IP.
         - "accepted": The request is still pending. The response also has `progress`.
         - "ended": The request failed, timed out, or was canceled or replaced.
-        - "unknown": DynamoDB did not confirm the write, or the outcome is not in the history.
+        - "unknown": DynamoDB did not confirm that the request was saved, or the request has ended
+          but its outcome was not found in the cluster's history.
         - "would-move": The dry run succeeded. The response also has `plan`.
-        - "would-not-move": The dry run repeats a request that was already submitted.
+        - "would-not-move": `dry_run` is set, and the same request was already submitted.
 
     Raises:
         RefusedError: The request is invalid, or the target cannot take over.
     """
+    # The last argument is the default. "" means that any node can be the active node.
     expected_holder = payload.read_name("active_node", "the node that has the address", "")
     request_id = payload.read_name("request_id", "an ID for this request", payload.invocation_id)
+    # The three numbers are the minimum, the maximum and the default.
     wait_ms = 1000 * payload.read_int("wait_seconds", 0, MAX_WAIT_SECONDS, MAX_WAIT_SECONDS)
     move = _Move.from_payload(deps.arbiter, payload)
     context = move.context
@@ -174,9 +187,10 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         force=move.force,
         issued_at_ms=context.now_ms,
         until_ms=context.now_ms + REQUEST_TIMEOUT_MS,
-        previous_holder=context.address.holder or "",
+        previous_holder=context.address.holder or "",  # "" if no node has the IP.
     )
     if not _is_duplicate(context, request):
+        # The request is new, so check it and save it. A duplicate was checked and saved earlier.
         _check_failover(move, expected_holder)
         _check_ec2_dry_run(deps.arbiter, move)
         if move.dry_run:
@@ -200,8 +214,10 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             return {**move.build_response("unknown", message), "request": request_id}
         context = replace(context, state=new_state)
     elif move.dry_run:
+        # The request is a duplicate, so submitting it without `dry_run` would start nothing new.
         message = f"failover request {request_id} was already submitted"
         return move.build_response("would-not-move", message)
+    # The request is saved, either by this invocation or by an earlier one.
     response = _wait_for_outcome(deps, context, request, context.now_ms + wait_ms)
     return {**response, "request": request_id, "to": move.target.name}
 
@@ -223,6 +239,7 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     expected_id = payload.read_name("request", "the ID of a failover request", "")
     audit_suffix = payload.read_audit_suffix()
     context = _load_context(deps.arbiter, payload)
+    # The IPs of a group share one failover request, which is stored on `request_address`.
     pending = context.request_address.request
     label = describe_address(context.address)
     if pending is None:
@@ -238,8 +255,9 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         by=payload.operator,
         reason=reason + audit_suffix,
     )
-    outcome = deps.arbiter.write_request(context, None, "cancel", message + audit_suffix, facts)
-    deps.arbiter.reconcile_after_command(require_committed(outcome))
+    # Writing None as the request ends the pending request.
+    result = deps.arbiter.write_request(context, None, "cancel", message + audit_suffix, facts)
+    deps.arbiter.reconcile_after_command(require_committed(result))
     message += "; if Pacemaker is already moving the service, the address follows it"
     message += " after `resume`" if context.is_paused else ""
     return {"outcome": "canceled", "request": pending.id, "message": message}
@@ -275,20 +293,23 @@ def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     for resource in resources:
         address = find_address(state, resource)
         label = describe_address(address)
-        # Check again, because another invocation may have started to move this IP while the
-        # previous IP of the group was being moved.
+        # Moving the previous IP of the group took time. Meanwhile, another invocation might have
+        # started to move this IP, so repeat the checks on the latest state.
         context = RuleContext(state, address, deps.arbiter.policy, deps.arbiter.clock())
         _check_manual_move(context, move)
         reason = f"moved manually{move.audit_suffix}"
+        # Use this IP's context for the history facts, so that they name this IP's active node.
         facts = replace(replace(move, context=context).facts, reason=reason)
         message = f"{target.name} gets {label} under term {address.term + 1}: {reason}"
+        # The empty tuple is the list of node reports that the grant depends on.
         grant = Grant(MANUAL_RULE, message, (), target.instance_id, facts=facts)
         state = deps.arbiter.commit(state, address, grant)
         deps.arbiter.notifier.flush()
-        # After a write conflict, `commit` returns the same state object that it was given.
+        # `commit` returned the same state object that it was given, which signals a write conflict.
         if state is context.state:
             raise ConflictError(f"the state changed before {label} was moved; try again")
     addresses = [find_address(state, resource) for resource in resources]
+    # An IP's phase becomes `SETTLED` when EC2 confirms the move.
     is_done = all(ip.holder == target.instance_id and ip.phase is Phase.SETTLED for ip in addresses)
     message = "; ".join(describe_placement(state, address) for address in addresses)
     return move.build_response("moved" if is_done else "accepted", message)
@@ -297,7 +318,8 @@ def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 def _load_context(arbiter: Arbiter, payload: Payload) -> RuleContext:
     """Validate the request, and return the context of the IP that `cluster` and `resource` select.
 
-    The caller must read all other fields first, because validation rejects unread fields.
+    The caller must read all other request fields first, because validation treats any field that
+    has not been read as unknown and refuses the request.
     """
     resource = payload.read_name("resource", "a Pacemaker resource name", "")
     state = load_cluster(arbiter.store, payload)
@@ -307,8 +329,9 @@ def _load_context(arbiter: Arbiter, payload: Payload) -> RuleContext:
 def _is_duplicate(context: RuleContext, request: FailoverRequest) -> bool:
     """Return True if an identical failover request is pending or ended recently.
 
-    Requests are compared by fingerprint, which is a hash of the ID followed by a hash of the target
-    and the `force` flag. The state keeps the fingerprints of the last few requests.
+    Requests are compared by fingerprint. A fingerprint has two parts: a hash of the request ID, and
+    then a hash of the target and the `force` flag. The state keeps the fingerprints of the last few
+    requests that ended.
 
     Raises:
         RefusedError: The ID was already used with a different target or `force` flag.
@@ -339,7 +362,8 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
     holder_name = context.node_name(address.holder)
     if expected_holder not in ("", holder_name, address.holder):
         raise RefusedError(f"{holder_name} has {describe_address(address)}, not {expected_holder}")
-    # A request for the active node is allowed if it replaces a pending request.
+    # The target already runs the service and no request is pending, so there is nothing to do.
+    # (With a pending request, the new request is useful, because it replaces the pending one.)
     if rules.is_group_served_by(context, target) and context.request_address.request is None:
         raise RefusedError(f"{target.name} already has {address.ip}")
     # First, check the conditions that even `force` cannot override.
@@ -349,8 +373,9 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
         raise RefusedError(f"{target.name} {reason}, so it cannot take over; {hint}")
     if move.force:
         return
-    # If the arbiter refused the target's last claim, the target's Pacemaker reports that it cannot
-    # run the service. Ignore that report, because the failover request lifts that ban.
+    # When the arbiter refuses a claim, the service fails to start and Pacemaker bans the node. The
+    # node then reports that it cannot run the service. A failover request lifts such a ban, so skip
+    # the `cannot_run_reason` check in that case. `replies` has the arbiter's replies to claims.
     was_claim_refused = any(target.instance_id in ip.replies for ip in context.group)
     for ip_context in map(context.for_address, context.group):
         cannot_run = None if was_claim_refused else readiness.cannot_run_reason(ip_context, target)
@@ -386,12 +411,14 @@ def _check_manual_move(context: RuleContext, move: _Move) -> None:
 def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:
     """Check with a dry run that EC2 would move each IP of the group to the target.
 
-    Operators force a failover when AWS has problems, so a forced request proceeds if a dry run gets
-    no definite response. `force` does not override a definite refusal by EC2, because the service
-    would then stop on the active node without being reachable on the target.
+    A dry run can be inconclusive, for example if it times out. A forced request then proceeds,
+    because operators need to be able to fail over while AWS has problems.
+
+    If EC2 definitely refuses the move, even a forced request is refused. Otherwise, the service
+    would stop on the active node and be unreachable on the target, which cannot get the IP.
 
     Raises:
-        RefusedError: EC2 would refuse a move, or gave no definite response and `force` is not set.
+        RefusedError: EC2 would refuse a move. Without `force`, an inconclusive dry run also raises.
     """
     target = move.target
     for address in move.context.group:
@@ -400,11 +427,14 @@ def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:
         # overlay IP, which route tables send to the interface as a whole.
         index = address.private_ip_index
         problem = target.interface_problem(index)
-        refusal = f"it {problem}" if problem and index is None else None
-        # If the target lacks the private IP, test its primary private IP instead. Pacemaker may
-        # move the missing private IP along with the service, which only the operator can know.
+        # For an overlay IP, a problem with the interface rules out the move without a call to EC2.
+        refusal = f"it {problem}" if (problem and index is None) else None
+        # For an Elastic IP, a problem means that the target has no private IP at this index. That
+        # is no reason to refuse, because Pacemaker might move the private IP along with the
+        # service. The dry run uses the target's primary private IP (index 0) instead.
         private_ip = target.private_ip(0 if problem else index)
-        elapsed_ms = arbiter.clock() - move.context.now_ms if move.force else 0
+        # The time limit applies only to forced requests, so other requests count as 0 ms.
+        elapsed_ms = (arbiter.clock() - move.context.now_ms) if move.force else 0
         try:
             if not refusal and elapsed_ms <= FORCED_DRY_RUN_CUTOFF_MS:
                 instance_id = target.instance_id_if_unambiguous
@@ -435,7 +465,7 @@ def _save_request(
 
     Raises:
         ConflictError: The state changed after it was read, so the request was not saved.
-        StoreError: DynamoDB did not confirm the write, so the request may have been saved.
+        StoreError: DynamoDB did not confirm the write, so the request might have been saved.
     """
     facts = replace(move.facts, request_id=request.id)
     message = f"failover request {request.id} was accepted: {move.description}"
@@ -450,8 +480,8 @@ def _save_request(
             reason=reason + move.audit_suffix,
         )
     message += move.audit_suffix
-    outcome = arbiter.write_request(move.context, request, action, message, facts)
-    return arbiter.reconcile_after_command(require_committed(outcome))
+    result = arbiter.write_request(move.context, request, action, message, facts)
+    return arbiter.reconcile_after_command(require_committed(result))
 
 
 def _wait_for_outcome(
@@ -460,7 +490,8 @@ def _wait_for_outcome(
     """Poll the state until the failover request ends or the clock reaches `until_ms`.
 
     The arbiter's rules decide when and why a request ends, and record that in the history. This
-    function only reports their decision. It ignores DynamoDB errors, because the request is saved.
+    function only reports their decision. It ignores DynamoDB errors: the request is already saved
+    and proceeds anyway, so a failed read must not be reported as a failed request.
 
     Returns:
         `outcome` and `message`, as `request_failover` describes them. If the request is still
@@ -479,7 +510,8 @@ def _wait_for_outcome(
         message = f"{describe_progress(context, request)}; {placement}"
         progress = _format_progress(context, request)
         return {"outcome": "accepted", "progress": progress, "message": message}
-    # Search from newest to oldest. The outbox has the entries that are not in the history yet.
+    # The request has ended, so search for the history entry with its outcome, newest first. Start
+    # with `state.outbox`, where new entries are kept until they are copied to the history.
     entries = list(reversed(state.outbox))
     with contextlib.suppress(StoreError):
         entries += deps.fleet.read_history(state.cluster_id, MAX_SEARCHED_ENTRIES)
@@ -500,8 +532,9 @@ def _is_pending(state: ClusterState, request: FailoverRequest) -> bool:
 def _reconcile_if_no_node_reports(arbiter: Arbiter, state: ClusterState) -> ClusterState:
     """Reconcile the cluster if all its nodes have stopped reporting, and return the latest state.
 
-    Each report from a node normally triggers the rules. Without reports, the rules would not run
-    and end the failover request while the caller is waiting.
+    Only the arbiter's rules can decide that a failover request has failed, and they normally run
+    when a node's report arrives. If no node reports, the request would stay pending throughout the
+    caller's wait. This function therefore runs the rules itself.
     """
     now_ms = arbiter.clock()
     is_reporting = any(liveness.is_fresh(node, now_ms) for node in state.verified_nodes.values())
@@ -512,9 +545,12 @@ def _format_progress(context: RuleContext, request: FailoverRequest) -> dict[str
     """Return the progress of a pending request as fields, so that a client can detect changes.
 
     Returns:
-        `state` (the progress that the target's agent reported, or "pending"), `resource_states`
-        (the Pacemaker resource's state by node name), `active_node` (a name or None) and `phase`
-        ("moving" until EC2 confirms a move of the IP, otherwise "settled").
+        A dictionary with these fields:
+
+        - `state`: The progress that the target's agent reported, or "pending" if it reported none.
+        - `resource_states`: The state of the Pacemaker resource on each node, by node name.
+        - `active_node`: The name of the node that has the IP, or None if no node has it.
+        - `phase`: "moving" until EC2 confirms a move of the IP, and "settled" otherwise.
     """
     target = context.state.nodes.get(request.target)
     progress = target.report.request if target and target.report else None

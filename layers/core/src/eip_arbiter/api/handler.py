@@ -36,7 +36,7 @@ class Action:
         run: Validates the payload, runs the action and returns the response.
         is_read_only: True if the action writes nothing. After a DynamoDB error, a read-only action
             has the outcome `refused`. Any other action has the outcome `unknown`, because its
-            write may have succeeded.
+            write might have succeeded.
     """
 
     run: Callable[[Dependencies, Payload], dict[str, Any]]
@@ -73,7 +73,7 @@ class ApiHandler:
     dependencies: Dependencies
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any]:
-        """Run one request and return its response, which has the reason if it was refused."""
+        """Run one request and return its response. Convert a `RefusedError` into a response too."""
         try:
             return dispatch(self.dependencies, event, context)
         except RefusedError as error:
@@ -84,8 +84,9 @@ class ApiHandler:
 def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str, Any]:
     """Run the action that the event names, and return the action's response.
 
-    If a concurrent write changes the cluster's state first, the action runs again from the start,
-    up to `MAX_ATTEMPTS` times in total.
+    An action raises `ConflictError` if another invocation changed the cluster's state between the
+    action's read and its write. The action then runs again from the start, up to `MAX_ATTEMPTS`
+    times in total.
 
     Raises:
         RefusedError: The action is unknown, the payload is invalid, or the action is not possible.
@@ -101,7 +102,8 @@ def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str
         for _ in range(MAX_ATTEMPTS - 1):
             with suppress(ConflictError):
                 return action.run(deps, Payload(name, event, context.aws_request_id))
-        # A conflict on the last attempt is raised, so that the caller receives a refusal.
+        # The last attempt does not suppress `ConflictError`. That error is a `RefusedError`, so the
+        # caller receives a refusal.
         return action.run(deps, Payload(name, event, context.aws_request_id))
     except StoreError as error:
         if action.is_read_only:

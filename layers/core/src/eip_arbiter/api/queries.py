@@ -8,12 +8,14 @@ Terms:
     arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
     holder: The active node, which is the node that a floating IP is assigned to.
     claim: A node's report that it is starting or running the service, and so needs the IP.
-    challenge: The time in which the holder must report after another node claims its IP.
+    challenge: A period that starts when another node claims the holder's IP. The holder loses the
+        IP unless it reports before the challenge expires.
     grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
     failover request: An operator's pending request to move the service and its IP to another node.
     verified node: A node that the arbiter accepts as a cluster member. Once two nodes have seen
         each other in Corosync, the cluster's EC2 tag alone no longer makes an instance a member.
     reconciler: The scheduled function that checks each cluster against EC2 once a minute.
+    EC2 dry run: A call that asks EC2 whether it would allow a move, without making the move.
     context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
 """
 
@@ -67,9 +69,10 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         limit: The maximum number of clusters to return. The default is `DEFAULT_CLUSTERS`.
 
     Returns:
-        `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`, which is
-        the number of clusters that exceeded the limit or could not be read in time.
+        `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`. `omitted`
+        counts the clusters that were left out because of `limit` or could not be read in time.
     """
+    # The three numbers are the minimum, the maximum and the default.
     limit = payload.read_int("limit", 1, MAX_CLUSTERS, DEFAULT_CLUSTERS)
     payload.validate()
     fleet = deps.checker.check_fleet(deps.fleet)
@@ -84,7 +87,7 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "outcome": "ok",
         "clusters": [_format_list_entry(cluster) for cluster in fleet.clusters[:limit]],
         "omitted": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
-        "message": worst_problem + totals if worst else "No cluster has reported yet.",
+        "message": (worst_problem + totals) if worst else "No cluster has reported yet.",
     }
 
 
@@ -92,9 +95,13 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """Return the problems, the floating IPs and the nodes of one cluster.
 
     Returns:
-        `outcome` ("ok"), `message`, the fields of `format_summary`, `version` (of the stored state)
-        and `nodes` (see `_format_node`). During a pause, `paused_by` says who paused the cluster
-        and why, and `replaced_pause` describes the pause that was extended. Both may be None.
+        `outcome` ("ok"), `message`, the fields of `format_summary`, and these fields:
+
+        - `version`: The version number of the stored state.
+        - `nodes`: One entry for each verified node (see `_format_node`).
+        - `paused_by`: Who paused the cluster and why. None if there is no pause or no such note.
+        - `replaced_pause`: The earlier pause that the current pause extended. None if the cluster
+          is not paused or no pause was extended.
     """
     cluster, state = _check_cluster(deps, payload)
     summary = format_summary(cluster)
@@ -107,7 +114,7 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "version": state.version,
         "paused_by": (state.paused_by or None) if is_paused else None,
         "replaced_pause": (state.replaced_pause or None) if is_paused else None,
-        # The node fields do not depend on a particular IP, so any IP's context will do.
+        # `_format_node` needs a context but does not use the context's IP, so pass the first one.
         "nodes": [_format_node(contexts[0], node) for node in nodes],
         "message": cluster.message,
     }
@@ -120,13 +127,15 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         limit: The maximum number of entries to return. The default is `DEFAULT_ENTRIES`.
 
     Returns:
-        `outcome` ("ok"), `cluster`, `entries` and `message`, which repeats the newest entry. In an
-        entry, `rule` is the ID of the rule or the name of the action that caused it, and `facts`
-        has the details of its message as fields.
+        `outcome` ("ok"), `cluster`, `entries` and `message`. `message` repeats the newest entry.
+        In each entry, `rule` names the cause, which is either a rule's ID or an operator's action.
+        `facts` has the information from the entry's message as separate fields, for scripts.
     """
+    # The three numbers are the minimum, the maximum and the default.
     limit = payload.read_int("limit", 1, MAX_ENTRIES, DEFAULT_ENTRIES)
-    # New entries are saved in the state's outbox and then moved to the history. Read the state
-    # first, because otherwise an entry that moves between the two reads would be missed.
+    # A new entry is first saved in `state.outbox` and later moved to the history, so both must be
+    # read. If the history were read first, an entry that moved between the two reads would be in
+    # neither result. Therefore, read the state first.
     state = load_cluster(deps.arbiter.store, payload)
     try:
         entries = _merge_outbox(deps.fleet.read_history(state.cluster_id, limit), state)[:limit]
@@ -175,17 +184,20 @@ def plan_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
 
 def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Diagnose one cluster by checking its tags, routes and permissions in EC2 now.
+    """Diagnose one cluster by checking its current tags, routes and permissions in EC2.
 
     If EC2 does not respond, the reconciler's last findings are used instead.
 
     Returns:
-        `outcome` ("problems" if any check failed, otherwise "ok"), `message`, `checks` (a list of
-        `check`, `ok` and `message`), and `cluster`, `severity` and `problems` as in `status`.
+        `outcome`, `message` and `checks`. The outcome is "problems" if any check failed, and "ok"
+        otherwise. Each item of `checks` has the fields `check` (a name), `ok` and `message`. The
+        response also has `cluster`, `severity` and `problems`, as in the `status` action.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
     until_ms = deps.arbiter.clock() + DRY_RUN_CUTOFF_MS
+    # `budget` makes the EC2 dry runs until it reaches `MAX_DRY_RUNS` or `until_ms`. Its
+    # `error_code` is "" unless an EC2 error has aborted the checks.
     budget = DryRunBudget(deps.ec2, MAX_DRY_RUNS, lambda: deps.arbiter.clock() <= until_ms)
     scan = TagScan()
     route_checks: list[tuple[str, bool]] = []
@@ -197,6 +209,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     except Ec2Error as error:
         budget.error_code = error.code
     cluster = deps.checker.check_cluster(state, result)
+    # Each check is a tuple of a name, whether the check passed, and a message.
     checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
     checks += _check_node_tags(state, result)
     if budget.error_code:
@@ -229,6 +242,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
+    # A pause applies to the whole cluster, so every IP yields the same end time.
     until_ms = next(pause_ends, None)
     return {
         "cluster": cluster.cluster_id,
@@ -251,9 +265,14 @@ def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
 def _format_address(health: AddressHealth) -> dict[str, Any]:
     """Return the status of one floating IP as response fields.
 
-    `since` is the time of the last grant or completed move. `failover` says whether a failover
-    would work now. `phase` is "moving" until EC2 confirms a move, and "settled" otherwise.
-    `granted_by` is the rule that made the current grant, and `now` is what the rules decide now.
+    These fields need an explanation:
+
+    - `since`: The time of the last grant or completed move, or None if there has been neither.
+    - `state`: The health of the IP, which is "ok", "at_risk" or "down".
+    - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
+    - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
+    - `granted_by`: The ID of the rule that made the current grant.
+    - `now`: The decision that the rules would make if they were evaluated now.
     """
     context, address = health.context, health.context.address
     decision = decide(context.state, address.resource, context.policy, context.now_ms)
@@ -279,6 +298,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
 
 def _format_request(context: RuleContext) -> dict[str, Any] | None:
     """Return the IP's pending failover request as response fields, or None if there is none."""
+    # IPs that move together share one failover request, which is stored on `request_address`.
     request = context.request_address.request
     if request is None:
         return None
@@ -294,11 +314,17 @@ def _format_request(context: RuleContext) -> dict[str, Any] | None:
 def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
     """Return a node's identity and the contents of its latest report as response fields.
 
-    `displaced_elastic_ips` lists the node's own Elastic IPs that it would lose if it received the
-    cluster's floating IPs. `report` identifies the latest report by the agent's run (incarnation)
-    and a sequence number, and is None if the node has never reported. `silent` is True if the node
-    is unreachable. `suspects` lists the peers that the node has lost contact with, `failing` lists
-    its failing health checks, and `ec2` is the state in EC2's last event about the instance.
+    These fields need an explanation:
+
+    - `displaced_elastic_ips`: The Elastic IPs that the node would lose by receiving the cluster's
+      floating IPs. A private IP can have only one Elastic IP, so a floating IP replaces any other.
+    - `report`: The ID of the latest report, as "incarnation.seq". The incarnation numbers the runs
+      of the node's agent, and `seq` numbers the reports of one run. If the node has never reported,
+      `report` is None and the fields below are omitted.
+    - `silent`: True if the node is unreachable. It is unrelated to the silencing of alerts.
+    - `suspects`: The peers that the node has lost contact with.
+    - `failing`: The node's failing health checks.
+    - `ec2`: The instance state in EC2's last event, such as "stopped". None if there was no event.
     """
     report = node.report
     addresses = context.state.addresses.values()
@@ -328,7 +354,8 @@ def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
 def _merge_outbox(entries: tuple[HistoryEntry, ...], state: ClusterState) -> list[HistoryEntry]:
     """Return the history entries and the state's outbox entries, newest first, without duplicates.
 
-    The outbox holds entries that were saved with a state change and may not be in the history yet.
+    The outbox holds entries that were saved with a state change and wait to be copied to the
+    history. An entry is removed from the outbox only after the copy, so it can be in both places.
     """
     keys = {(entry.version, entry.at_ms) for entry in entries}
     unsent = [entry for entry in state.outbox if (entry.version, entry.at_ms) not in keys]
@@ -346,7 +373,7 @@ def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
 
         - `from`: The name of the active node, or None if there is none.
         - `to`: The name of the node that would get the IP, or None if the IP would not move.
-        - `rule`: The ID of the rule that would decide, or None if `failed_node` is not active.
+        - `rule`: The ID of the deciding rule, or None if `failed_node` is not the active node.
         - `pacemaker`: Where each standby node expects Pacemaker to start the resource.
         - `reasons`: Everything that would prevent a failover, or rule out a particular node.
     """
@@ -365,15 +392,17 @@ def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
         return {**plan, "message": message}
     decision = _simulate_failure(failed_node, context, set(readiness.next_nodes.values()))
     target_id = decision.holder if isinstance(decision, Grant) else None
-    # The message shows only the first reason, so the nodes that block the failover come first.
-    # The problems of the other nodes do not affect the result.
+    # `node_reasons` says why each unready standby node cannot take over. Only some of those nodes
+    # block the failover. The message shows only the first reason, so sort the blocking nodes first
+    # (False sorts before True).
     node_reasons = readiness.node_reasons
     unready_ids = sorted(node_reasons, key=lambda node_id: node_id not in readiness.blocking_nodes)
     reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
     reasons += filter(None, [readiness.reason, health.outage.reason if health.outage else ""])
     reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
-    # The message starts with the result, which matters most. If there is neither a target nor a
-    # reason, the rule's message explains the result, such as a move that must finish first.
+    # The message starts with the result, which matters most. If the IP would move, the result names
+    # the target. Otherwise, it gives the first reason. If there are no reasons, it is the rule's
+    # own message, which might say that an earlier move must finish first.
     result = f"no node would serve {label}: {reasons[0]}" if reasons else decision.message
     if target_id:
         result = f"{label} moves to {context.node_name(target_id)}"
@@ -394,8 +423,8 @@ def _describe_predictions(context: RuleContext, predictions: Mapping[str, str]) 
 
     Args:
         context: The floating IP whose resource would be started.
-        predictions: Maps the name of each reporting node to the name of the node on which it
-            expects the resource to start. An empty value means that the resource would not start.
+        predictions: Each key is the name of a node that made a prediction. The value is the name of
+            the node that would start the resource, or "" if no node would start it.
     """
     resource, targets = context.address.resource, set(predictions.values())
     if not targets:
@@ -415,8 +444,10 @@ def _simulate_failure(
 ) -> Decision:
     """Return the decision that the rules would make if the active node stopped reporting now.
 
-    The rules are evaluated at the future time when the active node's challenge expires. That time
-    depends on which node claims the IP, so a first pass with the default timeout finds that node.
+    The rules move the IP only after the active node has been silent for long enough, so they must
+    be evaluated at a future time. The required silence depends on which node claims the IP. This
+    function therefore simulates twice. The first pass looks ahead by the default challenge timeout
+    to find the claiming node. The second pass looks ahead by the silence required for that node.
 
     Args:
         failed_node: The active node.
@@ -437,15 +468,16 @@ def _simulate_claims(
 ) -> ClusterState:
     """Return the state as it would be at the future time `at_ms` if `failed_node` failed now.
 
-    Each reachable standby node in `next_nodes` gets a simulated report, which says that the node
-    has lost contact with `failed_node` and claims the IP. If `next_nodes` is empty, Pacemaker's
-    choice is unknown, so every standby node that could take over gets such a report.
+    `next_nodes` names the nodes on which Pacemaker is expected to start the resource. Each of them
+    that is a reachable standby node gets a simulated report. In that report, the node has lost
+    contact with `failed_node` and claims the IP. If `next_nodes` is empty, Pacemaker's choice is
+    unknown, so every standby node that could take over gets such a report.
     """
     nodes, resource = dict(context.state.nodes), context.address.resource
     for node in list_standby_nodes(context):
         report = node.report
         obstacle = context.cannot_take_over_reason(node) or cannot_run_reason(context, node)
-        would_start = node.name in next_nodes if next_nodes else not obstacle
+        would_start = (node.name in next_nodes) if next_nodes else (not obstacle)
         if report is None or not would_start or unreachable_reason(context, node):
             continue
         claim = replace(
@@ -454,7 +486,9 @@ def _simulate_claims(
             delay_ms=0,
             next_report_within_ms=context.policy.fast_report_ms,
             members=tuple(name for name in report.members if name != failed_node.name),
+            # The value is how long `failed_node` will have been unreachable.
             suspects={failed_node.name: at_ms - context.now_ms},
+            # A resource that is starting (for 0 ms so far) and awaiting its IP makes this a claim.
             resources={**report.resources, resource: ResourceState("starting", 0)},
             awaiting=(resource,),
         )
@@ -468,20 +502,21 @@ def _simulate_claims(
 def _refresh_findings(
     deps: Dependencies, state: ClusterState, scan: TagScan, budget: DryRunBudget, last: CheckResult
 ) -> CheckResult:
-    """Return a copy of the reconciler's last result with current tag errors and EC2 findings.
+    """Repeat the reconciler's tag checks and EC2 checks, and return an updated copy of `last`.
 
     Args:
         deps: Provides the clock and the timeouts.
         state: The cluster to check.
         scan: The tagged floating IPs and their locations, as just read from EC2.
         budget: Runs the EC2 dry runs, within a limit on their number and time.
-        last: The reconciler's last result. Its dry-run errors are kept for nodes not tested now.
+        last: The reconciler's last result. A node that gets no dry run now keeps its dry-run error
+            from this result.
     """
     now_ms = deps.arbiter.clock()
     try:
         tag_errors = plan_sync(state, scan.for_cluster(state).addresses).tag_errors
     except ReportRejected as error:
-        # The tags are ambiguous, so none of them can be applied.
+        # Two floating IPs have conflicting tags, so no tag can be applied. Report that conflict.
         tag_errors = (str(error),)
     findings = {}
     for resource, address in state.addresses.items():
@@ -492,10 +527,12 @@ def _refresh_findings(
 
 
 def _check_node_tags(state: ClusterState, result: CheckResult) -> Iterator[Check]:
-    """Yield a failed check, with a command that adds the cluster's tag, if EC2 denied a dry run.
+    """Yield a failed check if IAM denied a dry run, which suggests that a node lacks a tag.
 
-    The IAM policy only allows moves to tagged instances and network interfaces. EC2 does not return
-    an interface's tags when it describes an instance, so only a denial reveals a missing tag.
+    The arbiter's IAM policy allows moves only to instances and network interfaces that have the
+    cluster's tag. The arbiter does not see an interface's tags, because EC2 omits them when it
+    describes an instance. A denied dry run is therefore the only sign that the tag is missing. The
+    check's message has a command that adds the tag.
     """
     errors = [error for finding in result.ec2.values() for error in finding.dry_run_errors.items()]
     denied_ids = {instance_id for instance_id, code in errors if code == UNAUTHORIZED}
@@ -515,7 +552,8 @@ def _list_passed_checks(
         cluster: The cluster's problems and the health of its floating IPs.
         state: The cluster's state.
         scan: The tagged floating IPs, as just read from EC2.
-        has_ec2_results: True if all EC2 calls completed. Standby nodes are listed only then.
+        has_ec2_results: True if all EC2 calls completed. If False, the checks of the standby nodes
+            are omitted, because they would claim that a dry run succeeded.
     """
     for health in cluster.addresses:
         holder, label = health.context.holder, history.describe_address(health.context.address)
@@ -524,7 +562,8 @@ def _list_passed_checks(
         if health.failover == "no" or not has_ec2_results:
             continue
         for node in list_standby_nodes(health.context):
-            # A node can be excluded from failover on purpose, which is not a problem.
+            # A node that cannot take over still passes if the cluster has no problem about it,
+            # because an operator can exclude a node on purpose. The message then gives the reason.
             exclusion = health.readiness.node_reasons.get(node.instance_id)
             status = exclusion or f"could take over {label}: the EC2 dry run succeeded"
             if not any(problem.subject == node.instance_id for problem in cluster.problems):

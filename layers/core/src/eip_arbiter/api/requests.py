@@ -86,7 +86,7 @@ class RefusedError(Exception):
         self.code, self.reason = code, reason
 
     def to_json(self) -> dict[str, Any]:
-        """Return the API response, which includes `reason` if `force` overrides the refusal."""
+        """Return the API response. It has `reason` only if `force` could override the refusal."""
         response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
         if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
             response["reason"] = self.reason
@@ -133,11 +133,11 @@ class Payload:
     """Reads and validates the fields of one request.
 
     If a field is invalid, the `read_*` methods record an error and return a placeholder. The action
-    must call `validate` after it has read all fields, which reports all errors together.
+    must read all of its fields and then call `validate`, which reports all errors together.
 
-    `validate` also rejects every field that the action did not read, because a misspelled `dry_run`
-    must not cause a real move. Tracking the reads avoids a separate list of allowed fields, which
-    could get out of date.
+    `validate` also rejects every field that the action did not read. If such fields were ignored, a
+    request with a misspelled `dry_run` would cause a real move. Tracking the reads avoids a
+    separate list of allowed fields, which could get out of date.
 
     Attributes:
         action: The name of the requested action.
@@ -180,7 +180,10 @@ class Payload:
 
     @property
     def operator(self) -> str:
-        """Return the operator's name from the `by` field, or "". `read_audit_note` validates it."""
+        """Return the operator's name from the `by` field, or "" if the field is missing.
+
+        This property does not validate the field; `read_audit_note` does.
+        """
         return sanitize(str(self.event.get("by", "")))
 
     def read_audit_note(self) -> str:
@@ -190,6 +193,7 @@ class Payload:
         """
         by = self._read_string("by", TEXT_PATTERN, "the operator's name", TEXT_FORMAT, "")
         reason = self._read_string("reason", TEXT_PATTERN, "an explanation", TEXT_FORMAT, "")
+        # A missing field yields an empty part, which `filter` removes.
         parts = (by and f"by {sanitize(by)}", reason and quote_untrusted(reason))
         return ": ".join(filter(None, parts))
 
@@ -203,9 +207,12 @@ class Payload:
         return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, None)
 
     def read_int(self, name: str, minimum: int, maximum: int, default: int | None = None) -> int:
-        """Return an integer field within the inclusive range. Without a default, it is required."""
+        """Return an integer field, which must be from `minimum` to `maximum` inclusive.
+
+        If `default` is None, the field is required.
+        """
         value = self.event[name] if self.has_field(name) else default
-        # A bool is an int in Python, but not in JSON.
+        # Python treats True and False as integers, so exclude them explicitly.
         if isinstance(value, int) and not isinstance(value, bool) and minimum <= value <= maximum:
             return value
         self._add_field_error(name, f"an integer from {minimum} to {maximum}")
@@ -239,13 +246,13 @@ class Payload:
     def _read_string(
         self, name: str, pattern: re.Pattern[str], description: str, hint: str, default: str | None
     ) -> str:
-        """Return a string field that matches the pattern, or record an error and return "".
+        """Return a string field. If the field is invalid, record an error and return "".
 
         Args:
             name: The name of the field.
             pattern: The pattern that the value must match.
             description: The expected value, for the error message.
-            hint: The valid format, which the message includes if the field is present but invalid.
+            hint: The valid format. The error message includes it unless the field is missing.
             default: The value to return if the field is missing. If None, the field is required.
         """
         if not self.has_field(name) and default is not None:
@@ -270,7 +277,8 @@ def format_suffix(note: str) -> str:
 def load_cluster(store: Store, payload: Payload) -> ClusterState:
     """Read the `cluster` field, validate the whole request, and return that cluster's state.
 
-    The caller must read all other fields first, because validation rejects unread fields.
+    The caller must read all other request fields first, because validation treats any field that
+    has not been read as unknown and refuses the request.
 
     Raises:
         RefusedError: The request is invalid, the table is unreadable, or the cluster is unknown.
@@ -281,7 +289,8 @@ def load_cluster(store: Store, payload: Payload) -> ClusterState:
         state = store.read(cluster_id)
     except StoreError as error:
         raise RefusedError(f"cannot read the cluster state: {error}; nothing was done") from error
-    # The `leave` action empties a cluster's state, but the history stays available.
+    # A cluster is unknown if it has no state, or if the `leave` action has emptied its state.
+    # `leave` keeps the history, so the `history` action still accepts an empty state.
     if state is None or (state.is_empty and payload.action != "history"):
         message = f"unknown cluster {cluster_id!r}: none of its nodes has reported"
         raise RefusedError(message, RefusalCode.UNKNOWN_CLUSTER)
@@ -291,8 +300,8 @@ def load_cluster(store: Store, payload: Payload) -> ClusterState:
 def find_address(state: ClusterState, resource: str) -> Address:
     """Return the floating IP that the named Pacemaker resource manages.
 
-    If `resource` is empty, return the cluster's only floating IP. If the cluster has several, use
-    the default resource name, `eip`.
+    An empty `resource` selects a default. If the cluster has exactly one floating IP, the default
+    is that IP. Otherwise, the default is the IP of the resource named `eip`.
 
     Raises:
         RefusedError: The cluster has no floating IP for the resource.
@@ -328,8 +337,9 @@ def require_committed(outcome: Committed | Conflict) -> ClusterState:
 
     Raises:
         ConflictError: A concurrent write came first, so this write changed nothing.
-        StoreError: It is unknown whether the write succeeded, because DynamoDB's response was lost
-            and another write changed the state before the retry.
+        StoreError: The write might have succeeded. DynamoDB's response was lost, so the client
+            retried the write. By then, another writer had changed the state, so the retry could
+            not determine whether the first attempt was applied.
     """
     if isinstance(outcome, Committed):
         return outcome.state
