@@ -28,6 +28,7 @@ def add_installer(target_dir: Path, version: str) -> None:
     if prebuilt.exists():
         content = prebuilt.read_bytes()
     elif build_script.exists():
+        # Load the agent's build script. Its function `single_file` returns the installer's bytes.
         content = runpy.run_path(str(build_script))["single_file"](version)
     else:
         raise SystemExit(

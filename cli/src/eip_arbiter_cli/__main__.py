@@ -40,6 +40,7 @@ def main() -> None:
         note = f". Failover request {context.request_id} is still pending. Use `cancel` to stop it."
         click.echo(f"\neip-arbiter: interrupted{note if context.request_id else ''}", err=True)
         exit_code = ExitCode.INTERRUPTED
+    # A command that returns None has succeeded.
     sys.exit(int(exit_code or 0))
 
 

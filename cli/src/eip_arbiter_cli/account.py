@@ -1,7 +1,8 @@
 """Reads and changes a cluster's AWS resources for the `join` and `leave` commands.
 
-Both commands first plan their changes, then ask for confirmation, and then apply the changes. EC2
-tags and IAM policy attachments are their only state, so an interrupted command can be run again.
+Both commands first plan their changes, then ask for confirmation, and then apply the changes.
+They find the remaining work by reading the EC2 tags and the IAM policy attachments, so an
+interrupted command can be run again.
 
 The arbiter (the control plane) moves a cluster's floating IPs between its nodes, which are EC2
 instances. A floating IP is either an Elastic IP or an overlay IP. An overlay IP is a private
@@ -92,6 +93,7 @@ def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
     for key, value in get_tags(table).items():
         if key.startswith(TAG_ROUTE_PREFIX) and value.split():
             cluster, *options = value.split()
+            # `[::2]` turns ("key", "=", "value") into ("key", "value").
             settings = dict(option.partition("=")[::2] for option in options)
             overlay_ips[key.removeprefix(TAG_ROUTE_PREFIX)] = {"cluster": cluster, **settings}
     return overlay_ips
@@ -123,7 +125,8 @@ class Account:
     ) -> Any:
         """Call a boto3 operation with `params` and return the response, with all pages merged.
 
-        Return None if AWS responds with the error code `none_if`, and {} for the code `empty_if`.
+        `none_if` and `empty_if` each name an AWS error code that the caller expects. If AWS
+        responds with the code in `none_if`, return None. For the code in `empty_if`, return {}.
 
         Raises:
             AccessDeniedError: The user lacks the permission for the operation.
@@ -163,6 +166,7 @@ class Account:
 
     def get_role_name(self, instance: Ec2Object) -> str:
         """Return the name of the instance's IAM role, or "" if the instance has no role."""
+        # The name of the instance profile is the last part of the profile's ARN.
         profile = instance.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
         params = {"InstanceProfileName": profile, "none_if": "NoSuchEntity"}
         response = self.call("iam", "get_instance_profile", **params) if profile else None
@@ -177,12 +181,18 @@ class Account:
         return any(policy["PolicyArn"] == self.node_policy_arn for policy in policies)
 
     def check_stack(self, address: str, stack: str | None) -> None:
-        """Raise PreconditionError if `stack`, taken from the address's tags, is another stack."""
+        """Raise PreconditionError if a floating IP belongs to a stack other than the selected one.
+
+        `stack` is the stack name in the address's tags. It is None if the tags name no stack.
+        """
         if stack not in (None, self.control_plane.stack_name):
             raise PreconditionError(f"{address} belongs to stack {stack}. Pass --stack {stack}.")
 
     def build_command(self, name: str) -> str:
-        """Return a CLI command line for this cluster, with the options that selected this stack."""
+        """Return the command line that runs the CLI command `name` for this cluster.
+
+        The line repeats the user's --stack, --region and --profile options.
+        """
         options = self.context.options
         keys = [key for key in ("stack", "region", "profile") if key in options]
         flags = [f"--{key} {options[key]}" for key in keys]
@@ -216,8 +226,9 @@ def check_aws_access(
 ) -> tuple[bool, list[str]]:
     """Check that each node can reach the AWS APIs, no matter which node has the Elastic IPs.
 
-    The check cannot detect a proxy or the endpoints of another VPC, so it only produces warnings.
-    `eip-agent doctor` tests the real connection. See "Network access to AWS" in docs/nodes.md.
+    A node might reach AWS through a proxy or through the endpoints of another VPC, and this check
+    detects neither. The check therefore only warns. `eip-agent doctor` tests the real connection.
+    See "Network access to AWS" in docs/nodes.md.
 
     Args:
         account: The account that contains the nodes.
@@ -226,7 +237,8 @@ def check_aws_access(
         floating_ips: The Elastic IPs that move between the nodes.
 
     Returns:
-        Whether the agents should also use the arbiter's Lambda function URL, and the warnings.
+        A pair. The first element is True if the agents should send their reports to the arbiter's
+        Lambda function URL in addition to EventBridge. The second element is the list of warnings.
     """
     vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in nodes})}
     endpoints = account.describe("vpc_endpoints", "VpcEndpoints", vpc_filter)
@@ -235,7 +247,9 @@ def check_aws_access(
         table = _find_route_table(node, tables)
         if _has_internet_access(node, table, floating_ips):
             continue
-        # An interface endpoint needs private DNS, and a gateway endpoint needs a route.
+        # Collect the services, such as "dynamodb", that the node can reach through a VPC endpoint.
+        # An interface endpoint counts only if it has private DNS. A gateway endpoint counts only if
+        # it is in the node's route table.
         endpoint_services = {
             endpoint["ServiceName"].rpartition(".")[2]
             for endpoint in endpoints
@@ -244,7 +258,8 @@ def check_aws_access(
             or table["RouteTableId"] in endpoint.get("RouteTableIds", ())
         }
         if endpoint_services >= {"events", "dynamodb"}:
-            use_function_url = False  # AWS has no VPC endpoint for function URLs.
+            # This node depends on VPC endpoints, and AWS has none for function URLs.
+            use_function_url = False
             continue
         problem = "has no route to AWS"
         if floating_ips and node.get("PublicIpAddress"):
@@ -258,7 +273,11 @@ def check_aws_access(
 
 
 def _find_route_table(node: Ec2Object, tables: Sequence[Ec2Object]) -> Ec2Object:
-    """Return the route table of the node's subnet, or else the main table, or an empty table."""
+    """Return the route table that applies to the node's subnet.
+
+    A subnet without its own table uses the VPC's main table. If `tables` contains neither, return a
+    placeholder that has no routes.
+    """
     by_subnet = {
         "main" if association.get("Main") else association.get("SubnetId"): table
         for table in tables
@@ -277,7 +296,9 @@ def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collec
     primary = min(node["NetworkInterfaces"], key=lambda item: item["Attachment"]["DeviceIndex"])
     association = primary.get("Association", {})
     public_ip = association.get("PublicIp")
-    # EC2 releases an auto-assigned public IP (owner "amazon") when an Elastic IP replaces it.
+    # A public IP survives a move only if it is an Elastic IP that is not a floating IP. An
+    # auto-assigned public IP (owner "amazon") does not survive, because EC2 releases that IP when a
+    # floating IP replaces it.
     has_own_elastic_ip = association.get("IpOwnerId") != "amazon" and public_ip not in floating_ips
     for route in (route for route in table["Routes"] if route.get("State") != "blackhole"):
         if route.get("NatGatewayId"):
@@ -287,6 +308,7 @@ def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collec
         if route.get("DestinationCidrBlock") == "0.0.0.0/0":
             # Only an internet gateway requires a public IP. Other targets are assumed to work.
             needs_public_ip = route.get("GatewayId", "").startswith("igw-")
+            # If the cluster has no Elastic IP that moves, any public IP is good enough.
             if not needs_public_ip or (public_ip and (has_own_elastic_ip or not floating_ips)):
                 return True
     return False

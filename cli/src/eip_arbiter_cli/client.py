@@ -39,13 +39,13 @@ MAX_SUGGESTED_CLUSTERS = 10
 CONFIG_FILE = Path("~/.config/eip-arbiter/config")
 """The default configuration file. The environment variable EIP_ARBITER_CONFIG overrides it."""
 CONFIG_KEYS = ("stack", "region", "profile", "cluster")
-"""The settings that the configuration file may contain."""
+"""The settings that are allowed in the configuration file."""
 _MAX_ATTEMPTS = 3
 """How many times to send a failover request while its outcome is unknown."""
 _RETRY_DELAY_SECONDS = 1.0
 """The delay between those attempts."""
 _READ_TIMEOUT_SECONDS = 28
-"""Slightly longer than the API function may run, so that its own timeout error reaches the user."""
+"""Slightly longer than the API function's timeout, so that the user sees Lambda's timeout error."""
 
 
 class ExitCode(IntEnum):
@@ -77,7 +77,7 @@ EXIT_CODE_DESCRIPTIONS = {
 
 
 class CommandError(Exception):
-    """An error that ends the command with a message for the user. Secrets are redacted from it.
+    """An error that ends the command with a message for the user. The message is redacted.
 
     Attributes:
         exit_code: The exit code of the process.
@@ -132,7 +132,7 @@ def get_operator_name() -> str:
     """Return "user@host", which the cluster's history records as the author of a change."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # In a container, the user ID may have no name.
+    except (KeyError, OSError):  # In a container, the user ID might have no name.
         user = f"uid {os.getuid()}"
     # The API accepts at most 120 ASCII characters.
     return f"{user}@{socket.gethostname()}".encode("ascii", "replace").decode()[:120]
@@ -239,8 +239,9 @@ class ControlPlane:
     def send(self, action: str, **fields: Any) -> dict[str, Any]:
         """Send a request to the API function and return the response.
 
-        Fields whose value is None are omitted. A request with a `request_id` is retried while its
-        outcome is unknown. That is safe because the arbiter applies each request ID at most once.
+        Fields whose value is None are omitted. If the request has a `request_id` and the response
+        has the outcome "unknown", the request is sent again, up to `_MAX_ATTEMPTS` times in total.
+        Retrying is safe because the arbiter applies each request ID at most once.
 
         Raises:
             CommandError: The request was refused, got no response, or has an unknown outcome.
@@ -269,7 +270,10 @@ class ControlPlane:
         return response
 
     def _suggest_clusters(self, unknown_name: str) -> str | None:
-        """Return an error message that lists the known clusters, or None if none can be listed."""
+        """Return an error message that rejects `unknown_name` and lists the known clusters.
+
+        Return None if the stack has no clusters or the `list` request fails.
+        """
         try:
             names = format_cluster_names(self.send("list", limit=MAX_SUGGESTED_CLUSTERS))
         except CommandError:
@@ -284,7 +288,8 @@ class ControlPlane:
         """
         function = self.outputs["ApiFunction"]
         client = self.create_client("lambda")
-        # If the response to a write is lost, the write may still have been applied.
+        # Choose the exit code for a failed invocation. An action that changes a cluster might have
+        # been applied even though no response arrived, so its outcome is unknown.
         exit_code = ExitCode.UNREACHABLE if action in READ_ONLY_ACTIONS else ExitCode.UNKNOWN
         logger.debug("API request function=%s payload=%s", function, json.dumps(payload))
         with translate_aws_errors(no_response_code=exit_code):
@@ -299,7 +304,10 @@ class ControlPlane:
 
 
 def format_cluster_names(response: Mapping[str, Any]) -> str:
-    """Return the cluster names in a `list` response, such as "shop, web and 3 more", or ""."""
+    """Return the cluster names in a `list` response, such as "shop, web and 3 more".
+
+    Return "" if the response has no clusters.
+    """
     names = ", ".join(cluster["cluster"] for cluster in response["clusters"])
     return f"{names} and {response['omitted']} more" if names and response["omitted"] else names
 
@@ -314,7 +322,7 @@ def translate_aws_errors(no_response_code: ExitCode = ExitCode.UNREACHABLE) -> I
     """Convert botocore exceptions in the `with` block to a CommandError with a helpful message.
 
     Args:
-        no_response_code: The exit code to use if a request may have been sent but got no response.
+        no_response_code: The exit code if a request might have been sent but got no response.
     """
     try:
         yield

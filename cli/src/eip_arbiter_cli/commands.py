@@ -32,8 +32,8 @@ _SETTLE_TIMEOUT_SECONDS = 40.0
 """How long to wait after a failover for the cluster to become healthy again.
 
 After a move, each node's agent asks Pacemaker's scheduler where the service would start next. An
-agent pauses for up to 10 s between two such queries, and a busy node may need two queries. The
-timeout is twice that time.
+agent pauses for up to 10 s between two such queries. A busy node might need two queries, which can
+take 20 s. The timeout is twice as long, as a safety margin.
 """
 _REQUIRED_HEALTHY_POLLS = 3
 """How many consecutive polls must find the cluster healthy after a failover.
@@ -126,7 +126,7 @@ def list_clusters(context: Context, limit: int, watch: bool) -> ExitCode:
         response = context.control_plane.send("list", limit=limit)
         states = {cluster["state"] for cluster in response["clusters"]}
         view = output.render_clusters(response) if states else options.NO_CLUSTERS_MESSAGE
-        return response, view, ExitCode.OK if states == {"ok"} else ExitCode.PROBLEMS
+        return response, view, (ExitCode.OK if states == {"ok"} else ExitCode.PROBLEMS)
 
     return _print_query(context, query, watch=watch)
 
@@ -213,6 +213,7 @@ def plan(context: Context, cluster: str | None, node: str | None) -> ExitCode:
         node = str(active_nodes.pop())
     response = context.control_plane.send("plan", cluster=cluster, node=node)
     context.print_result(response, output.render_plan(response))
+    # The command succeeds if every address on the failed node has a node to move to.
     affected = [address for address in response["addresses"] if address["from"] == response["node"]]
     return ExitCode.OK if all(address["to"] for address in affected) else ExitCode.PROBLEMS
 
@@ -303,7 +304,8 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -
         raise CommandError(f"No failover request is pending for {label}", ExitCode.REFUSED)
     details = f"{pending['id']}, expires at {output.format_time(pending['until'])}"
     context.confirm(f"Cancel the failover of {label} to {pending['target']} ({details})?", yes=yes)
-    # Send the ID from the prompt, so that a newer request from another operator is not canceled.
+    # Another operator might replace the request while the prompt is open. Send the ID that the
+    # prompt showed (unless the user passed --request), so that the newer request is not canceled.
     fields |= {"resource": address["resource"], "request": fields["request"] or pending["id"]}
     _send_change(context, "cancel", cluster, **fields)
 
@@ -319,8 +321,9 @@ def _run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
     request, was_healthy = _confirm_move(context, action, arguments)
     request["request_id"] = context.request_id = f"{action}-{uuid.uuid4().hex[:12]}"
     started_at = time.monotonic()
-    failures = 0
+    poll_failures = 0
     last_progress: object = _NO_PROGRESS_PRINTED
+    # `wait_seconds` is how long the arbiter waits for the request to end before it responds.
     response = context.control_plane.send(action, wait_seconds=0, **request)
     timeout = arguments["timeout"] if arguments["wait"] else 0
     # The outcome "accepted" means that the request is still pending.
@@ -336,7 +339,7 @@ def _run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
         except CommandError as error:
             # A failed poll does not cancel the request, so keep polling.
             message = f"Cannot check failover request {context.request_id}: {error}"
-            if (failures := failures + 1) > _MAX_POLL_FAILURES:
+            if (poll_failures := poll_failures + 1) > _MAX_POLL_FAILURES:
                 raise CommandError(message, ExitCode.UNKNOWN) from error
             response = {**response, "progress": None, "message": message}
             time.sleep(1.0)
@@ -355,8 +358,9 @@ def _run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
 def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> None:
     """Wait until the cluster is healthy and ready for another failover.
 
-    Without this wait, the next command in a script could find the cluster temporarily at risk. The
-    wait also ends if a poll fails, or at `deadline`, which is a `time.monotonic()` value.
+    Right after a failover, the cluster can briefly be reported as at risk. Without this wait, the
+    next command in a script could see that state. The wait also ends if a poll fails, or at
+    `deadline`, which is a `time.monotonic()` value.
     """
     healthy_polls = 0
     with contextlib.suppress(CommandError):
@@ -364,14 +368,15 @@ def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: flo
             time.sleep(1.0)
             response = control_plane.send("status", cluster=cluster)
             is_ready = all(address["failover"] == "yes" for address in response["addresses"])
-            healthy_polls = healthy_polls + 1 if is_ready and response["state"] == "ok" else 0
+            healthy_polls = (healthy_polls + 1) if is_ready and response["state"] == "ok" else 0
 
 
 def _confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[str, Any], bool]:
     """Show what a move would do and ask for confirmation. With --dry-run, exit instead of asking.
 
     Returns:
-        The fields of the request to send, and whether the cluster is healthy before the move.
+        A pair. The first element contains the fields of the request to send. The second element is
+        True if the cluster is healthy before the move.
 
     Raises:
         CommandError: The arguments are ambiguous, the arbiter refuses, or the user declines.
@@ -380,14 +385,17 @@ def _confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[
     cluster_status = context.control_plane.send("status", cluster=cluster)
     address = _select_address(cluster_status, arguments["resource"])
     if arguments["yes"] and not arguments["target"]:
-        # Otherwise, running the same command twice would move the address away and back again.
+        # Without --to, the target is the node that does not have the address. A script that ran the
+        # command twice would move the address away and back again, with no prompt to show the
+        # mistake. Therefore, --yes requires an explicit target.
         message = "--yes requires --to NODE, because you cannot confirm the target at a prompt"
         raise CommandError(message, ExitCode.USAGE)
     request = {
         "cluster": cluster,
         "resource": address["resource"],
         "target": arguments["target"] or _select_target(cluster_status, address),
-        # The arbiter refuses the failover if the active node has changed in the meantime.
+        # Name the current active node, so that the arbiter refuses the failover if the address
+        # moves before the request arrives. `move-ip` does not send this field.
         "active_node": None if action == "move-ip" else address["active_node"],
     }
     preview, warning = _preview_move(context, action, request, force=arguments["force"])
@@ -406,18 +414,27 @@ def _confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[
 def _preview_move(
     context: Context, action: str, request: Json, *, force: bool
 ) -> tuple[Json, str | None]:
-    """Send the request as a dry run.
+    """Send a move request as a dry run, to find out what the move would do.
 
-    The first attempt never uses `force`, so that the user learns what --force would override.
+    `force` is True if the user passed --force. Even then, the dry run is first sent without
+    forcing, because a forced dry run would not reveal the refusal that --force overrides. If the
+    arbiter refuses and `force` is True, the dry run is sent again, this time forced.
 
     Returns:
-        The response, and the reason for the refusal that `force` overrides, or None.
+        A pair. The first element is the response to the dry run that succeeded. The second element
+        is the reason why the arbiter refused the first dry run, to show to the user as a warning.
+        The reason is None if the first dry run succeeded.
+
+    Raises:
+        CommandError: A dry run failed, or the arbiter refused and the refusal was not overridden.
     """
     try:
         return context.control_plane.send(action, dry_run=True, **request), None
     except CommandError as error:
         if not force or error.exit_code is not ExitCode.REFUSED:
             raise
+        # The full message of a ForceRequiredError suggests --force, which the user has already
+        # passed. Use only the error's reason.
         reason = error.reason if isinstance(error, client.ForceRequiredError) else str(error)
         return context.control_plane.send(action, dry_run=True, force=True, **request), reason
 
@@ -432,7 +449,7 @@ def _print_preview(
         cluster_status: The `status` response for the cluster.
         address: The address to move, from `cluster_status`.
         preview: The response to the dry run.
-        warning: The reason for the refusal that --force overrides, or None.
+        warning: Why the arbiter would refuse the move without --force. None if it would not refuse.
     """
     print_notice(f"Cluster {cluster_status['cluster']}, stack {context.control_plane.description}")
     # Show only root causes, and omit the problems that result from them.
@@ -502,7 +519,8 @@ def pause(context: Context, /, cluster: str | None, minutes: int, **fields: Any)
       eip-arbiter pause web --minutes 30 -m "kernel update"
     """
     source = click.get_current_context().get_parameter_source("minutes")
-    # --until replaces the default duration. If the user passed both options, the arbiter refuses.
+    # Send the duration unless the user passed only --until. If the user passed both --until and
+    # --minutes, both values are sent, and the arbiter refuses the request.
     if not fields["until"] or source is not click.core.ParameterSource.DEFAULT:
         fields["minutes"] = minutes
     _send_change(context, "pause", context.resolve_cluster(cluster), **fields)
@@ -545,6 +563,7 @@ def silence(context: Context, /, problem: str, days: int, **fields: Any) -> None
       eip-arbiter silence web/split-brain --end
     """
     minutes = None if fields["end"] or fields["until"] else days * 24 * 60
+    # A problem's key starts with the name of its cluster.
     cluster = problem.partition("/")[0]
     _send_change(context, "silence", cluster, problem=problem, minutes=minutes, **fields)
 
@@ -566,7 +585,8 @@ def remove_node(context: Context, cluster: str, node: str, yes: bool, reason: st
     """
     nodes = context.control_plane.send("status", cluster=cluster)["nodes"]
     matches = [item for item in nodes if node in (item["node"], item["instance"])]
-    # A node that has never reported has no "silent" field.
+    # "silent" is False if the node is still reporting, and True if it has stopped. The field is
+    # absent if the node has never reported.
     if any(match.get("silent") is False for match in matches):
         warning = f"{node} is still reporting. It cannot take over until it registers again."
         context.confirm(f"{warning} Remove it anyway?", yes=yes)

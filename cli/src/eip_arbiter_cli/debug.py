@@ -21,7 +21,7 @@ _SECRET_PATTERN = re.compile(
 def redact(text: str) -> str:
     """Return the text with presigned URLs and request credentials replaced by "[redacted]".
 
-    Error messages need this treatment because AWS can quote the request that failed. For example,
+    Error messages must be redacted too, because AWS can quote the request that failed. For example,
     the error SignatureDoesNotMatch quotes the session token.
     """
     return _SECRET_PATTERN.sub("[redacted]", text)

@@ -61,25 +61,30 @@ _SAVE_HINT = "To install without S3, pass --save FILE."
 def build_installer(settings: Mapping[str, str]) -> bytes:
     """Return an installer that configures the agent with the given settings.
 
-    Run the installer as root with `sh FILE`. It contains binary data, so it cannot be piped into a
-    shell. The installer validates the settings on the node before it changes anything. The same
-    settings always produce the same bytes.
+    Run the installer as root with `sh FILE`. The file contains binary data, so it cannot be piped
+    into a shell. The installer validates the settings on the node before it changes anything. The
+    same settings always produce the same bytes.
     """
     arguments = shlex.join(f"{name}={value}" for name, value in sorted(settings.items()))
     first_line, _, body = _load_base_installer().partition(b"\n")
-    # `set --` inserts the settings before the script's own command-line arguments.
+    # Add a `set --` line after the script's first line. The added line inserts the settings before
+    # the script's own command-line arguments.
     return b"\n".join([first_line, f'set -- {arguments} "$@"'.encode(), body])
 
 
 def _load_base_installer() -> bytes:
-    """Return the installer without settings.
+    """Return the agent's installer, before `build_installer` adds a cluster's settings.
 
-    A wheel contains the file (see setup.py). In a Git checkout, build it from the agent's sources.
+    If the CLI was installed from a wheel, setup.py has put the installer into this package as
+    eip-agent.sh. If the CLI runs from a Git checkout, that file does not exist, so the installer is
+    built from the agent's source code.
     """
     if (_PACKAGE_DIR / "eip-agent.sh").exists():
         return (_PACKAGE_DIR / "eip-agent.sh").read_bytes()
-    build_script = runpy.run_path(str(_PACKAGE_DIR.parents[2] / "node_agent/packaging/layout.py"))
-    return bytes(build_script["single_file"](__version__))
+    # `parents[2]` is the root of the checkout. `run_path` runs the agent's build script and returns
+    # the script's global names. Its function `single_file` builds the installer.
+    script_globals = runpy.run_path(str(_PACKAGE_DIR.parents[2] / "node_agent/packaging/layout.py"))
+    return bytes(script_globals["single_file"](__version__))
 
 
 def _build_install_command(url: str, sha256: str) -> str:
@@ -94,14 +99,16 @@ def _build_install_command(url: str, sha256: str) -> str:
         f'echo "{sha256}  $d/agent" | sha256sum -c --quiet',
         "sh $d/agent",
     )
+    # The command uses sudo unless the user is already root.
     return f"$([ $(id -u) = 0 ] || echo sudo) sh -c {shlex.quote('; '.join(steps))}"
 
 
 class InstallerBucket:
     """The S3 bucket from which the nodes of one account and region download the installer.
 
-    `join` changes only a bucket that it created. The proof is a tag that `CreateBucket` sets in the
-    same call, so an interrupted run cannot leave an untagged bucket behind.
+    `join` changes only a bucket that it created, and recognizes such a bucket by a tag. A single
+    `CreateBucket` call creates the bucket and sets the tag, so an interrupted run cannot leave an
+    untagged bucket behind.
 
     Attributes:
         account: The account that must own the bucket.
@@ -110,6 +117,7 @@ class InstallerBucket:
 
     def __init__(self, account: Account) -> None:
         self.account = account
+        # The account ID is the fifth part of an ARN.
         self._account_id = account.node_policy_arn.split(":")[4]
         self._region = account.control_plane.region_name
         self.name = f"eip-arbiter-installer-{self._account_id}-{self._region}"
@@ -128,13 +136,14 @@ class InstallerBucket:
 
     def upload(self, file_name: str, content: bytes) -> str:
         """Upload a file that expires after one day, and return a presigned URL to download it."""
-        # Check again, because the confirmation prompt may have been open for a long time. In
-        # us-east-1, CreateBucket succeeds for an existing bucket and resets its ACL.
+        # `Delivery.plan` checked the bucket before the confirmation prompt, but the bucket might
+        # have been created since then. Check again instead of relying on CreateBucket to fail: in
+        # us-east-1, that call succeeds for an existing bucket and resets the bucket's ACL.
         if not self.verify_ownership():
             self._create()
         self._ensure_expiry_rule()
         key = _KEY_PREFIX + file_name
-        # Upload every time, because an older copy may be about to expire.
+        # Upload even if the key already exists, because the existing object might soon expire.
         self._call("put_object", Key=key, Body=content)
         # A presigned URL has the permissions of the user who signs it. Test the download now, so
         # that a missing permission fails here and not on a node.
@@ -162,11 +171,16 @@ class InstallerBucket:
         except AccessDeniedError as error:
             message = f"{error} or s3:TagResource. {_SAVE_HINT}"
             raise CommandError(message, error.exit_code) from error
-        if response is None:  # The bucket was created after the last check.
+        # None means that the bucket was created in this account after the last check. Verify that
+        # `join` created it.
+        if response is None:
             self.verify_ownership()
 
     def _ensure_expiry_rule(self) -> None:
-        """Add the expiry rule. S3 replaces the whole configuration, so resend the other rules."""
+        """Add the lifecycle rule that deletes old installers, unless the bucket already has it.
+
+        S3 replaces all lifecycle rules in one call, so the bucket's other rules are sent too.
+        """
         not_found = "NoSuchLifecycleConfiguration"
         response = self._call("get_bucket_lifecycle_configuration", empty_if=not_found)
         rules = response.get("Rules", [])
@@ -176,7 +190,11 @@ class InstallerBucket:
             self._call("put_bucket_lifecycle_configuration", LifecycleConfiguration=configuration)
 
     def _call(self, operation: str, **params: Any) -> Any:
-        """Call S3 with the expected owner, because any account could have taken the bucket name."""
+        """Call an S3 operation on the bucket, and return the response.
+
+        Bucket names are global, so another account could have created a bucket with this name.
+        `ExpectedBucketOwner` makes S3 deny the call in that case.
+        """
         params.update(Bucket=self.name, ExpectedBucketOwner=self._account_id)
         try:
             return self.account.call("s3", operation, **params)
@@ -192,7 +210,7 @@ class Delivery:
     Attributes:
         account: The account that contains the nodes.
         nodes: The cluster's instances.
-        save_path: The local file to write the installer to, or None to upload the installer to S3.
+        save_path: The local file to write the installer to. If None, the installer goes to S3.
         _ssm_nodes: The nodes that are online in Systems Manager. `plan` sets this field.
     """
 
@@ -232,18 +250,27 @@ class Delivery:
         ]
 
     def deliver(self, installer: bytes) -> tuple[str, dict[str, Any]]:
-        """Save or upload the installer, and run it on the nodes that Systems Manager can reach.
+        """Save the installer to `save_path`, or else upload it to S3 and run it where possible.
+
+        After an upload, Systems Manager runs the installer on the nodes that `plan` found online.
+        The user must install the agent on the remaining nodes.
 
         Returns:
-            A message that describes the remaining manual steps, and these fields for --json:
-            `installed` (IDs of the finished nodes), `by_hand` (IDs of the remaining nodes), `line`
-            (the command to paste on the remaining nodes, or "") and `sha256` (the checksum).
+            A pair. The first element is a message that describes what the user must still do. The
+            second element contains these fields for the --json output:
+
+            - `installed`: The IDs of the nodes on which Systems Manager installed the agent.
+            - `by_hand`: The IDs of the remaining nodes.
+            - `line`: The shell command to paste on the remaining nodes. The value is "" if no node
+              remains or if the installer was saved to a local file.
+            - `sha256`: The checksum of the installer.
 
         Raises:
             CommandError: The installer cannot be saved or uploaded, or it failed on a node.
         """
         sha256 = hashlib.sha256(installer).hexdigest()
-        command, installed = "", []
+        # With `save_path`, there is no command, and `plan` has left `_ssm_nodes` empty.
+        command, installed_ids = "", []
         if path := self.save_path:
             try:
                 path.write_bytes(installer)
@@ -257,18 +284,23 @@ class Delivery:
             # Install on one node at a time, so that a failed update does not reach the other nodes.
             for node in self._ssm_nodes:
                 self._install_via_ssm(node, command)
-                installed.append(node["InstanceId"])
+                installed_ids.append(node["InstanceId"])
         except AccessDeniedError as error:
+            # The user lacks a Systems Manager permission, but can still paste the command.
             click.echo(f"Skipping Systems Manager: {error}.", err=True)
-        remaining = [node for node in self.nodes if node["InstanceId"] not in installed]
+        remaining = [node for node in self.nodes if node["InstanceId"] not in installed_ids]
         names = " and ".join(map(format_instance, remaining))
         message = "The agent is installed on all nodes."
         if path:
             message = f"Copy {path} to {names}, and run `sudo sh {path.name}` there."
         elif remaining:
             message = f"Within an hour, paste the command above on {names}."
-        by_hand = [node["InstanceId"] for node in remaining]
-        result = {"installed": installed, "by_hand": by_hand, "line": command if remaining else ""}
+        remaining_ids = [node["InstanceId"] for node in remaining]
+        result = {
+            "installed": installed_ids,
+            "by_hand": remaining_ids,
+            "line": command if remaining else "",
+        }
         return message, {**result, "sha256": sha256}
 
     def _install_via_ssm(self, node: Ec2Object, command: str) -> None:
@@ -297,7 +329,8 @@ class Delivery:
                 message = f"Installation on {name} timed out after {INSTALL_TIMEOUT_SECONDS} s."
                 raise CommandError(f"{message} {hint}", ExitCode.TIMEOUT)
             time.sleep(POLL_INTERVAL_SECONDS)
-            # Systems Manager is eventually consistent, so the invocation may not exist yet.
+            # Systems Manager is eventually consistent, so the invocation might not exist yet.
+            # In that case, `result` is None and the loop polls again.
             not_found = "InvocationDoesNotExist"
             result = self.account.call("ssm", "get_command_invocation", none_if=not_found, **ids)
         if result["Status"] != "Success":

@@ -6,8 +6,8 @@ Elastic IP or an overlay IP. An overlay IP is a private address outside the VPC'
 tables direct to one node. Each address has a Pacemaker resource, which is identified by its ID.
 
 `join` adds the tags, attaches the stack's node policy (the IAM policy that the agent needs) to the
-nodes' roles, and installs the agent. It never associates an address or changes a route. The tags
-describe the current location of each address, so the arbiter has nothing to move, whichever
+nodes' roles, and installs the agent. `join` never associates an address or changes a route. The
+tags describe the current location of each address, so the arbiter has nothing to move, whichever
 resource agent the cluster uses. `leave` removes the tags and the policy, and also moves nothing.
 """
 
@@ -103,6 +103,8 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
         summary = {"changes": changes, "warnings": planner.warnings, "settings": settings}
         context.print_result({"outcome": "ok", **summary, **result, "message": message})
     else:
+        # `line` is the install command that the user must paste on the nodes. It is empty if there
+        # is nothing to paste.
         click.echo(f"\n{result['line']}\n\n{message}" if result["line"] else message)
 
 
@@ -136,7 +138,8 @@ def _find_nodes(account: Account, instance_ids: Sequence[str]) -> list[Ec2Object
 def _check_cluster(account: Account, label: str, cluster: str | None) -> None:
     """Raise PreconditionError if a node or an address is tagged for a different cluster.
 
-    `label` names the node or address, and `cluster` is the value of its tag, or None.
+    `label` names the node or address in the error message. `cluster` is the cluster name in its
+    tags, and is None if the tags name no cluster.
     """
     if cluster not in (None, account.cluster):
         command = f"eip-arbiter leave {cluster}"
@@ -177,14 +180,16 @@ class _JoinPlanner:
         The addresses are tagged last, because the arbiter starts to act when it sees those tags.
 
         Args:
-            addresses: Each --address value with its --resource value or None. An Elastic IP can be
-                given as its public IP or its allocation ID.
+            addresses: Pairs of an --address value and its --resource value. The resource is None if
+                the user omitted it. An Elastic IP can be given as its public IP or allocation ID.
             table_ids: The --route-table values.
 
         Raises:
             CommandError: The arguments are inconsistent, or a check failed.
         """
         self._load_addresses()
+        # Convert each --address value to the key that identifies the address: the public IP of an
+        # Elastic IP, or the route destination of an overlay IP.
         public_ips = {item.get("AllocationId"): ip for ip, item in self.elastic_ips.items()}
         requested = {}
         for argument, resource in addresses:
@@ -193,11 +198,13 @@ class _JoinPlanner:
         if not (requested or self.resources):
             message = f"{self.account.cluster} has no address. Pass --address ADDRESS."
             raise PreconditionError(message)
+        # Route tables apply only to overlay IPs, so reject them if no overlay IP was requested.
         if table_ids and requested.keys() <= self.elastic_ips.keys():
             raise CommandError("--route-table requires an overlay IP as --address", ExitCode.USAGE)
         self._plan_node_policy()
         self._plan_nodes({*requested, *self.resources})
         for address, resource in requested.items():
+            # Warn if --resource changes the resource ID of an address that the cluster already has.
             if resource and (current := self.resources.get(address, resource)) != resource:
                 self.warnings.append(
                     f"If Pacemaker already has the ocf:eip-arbiter:eip resource {current}, that "
@@ -215,8 +222,9 @@ class _JoinPlanner:
         self._check_failover_readiness()
 
     def build_agent_settings(self) -> dict[str, str]:
-        """Return the agent's settings, and add a warning for each node that may not reach AWS."""
+        """Return the agent's settings, and add a warning for each node that might not reach AWS."""
         outputs = self.account.control_plane.outputs
+        # The keys of `private_ip_indexes` are the cluster's Elastic IPs.
         use_function_url, warnings = check_aws_access(
             self.account, self.nodes, self.route_tables, self.private_ip_indexes.keys()
         )
@@ -249,8 +257,14 @@ class _JoinPlanner:
                     self.resources[destination] = settings.get("resource") or "eip"
 
     def _plan_node_policy(self) -> None:
-        """Plan to attach the node policy to each node's IAM role. Every node must have a role."""
+        """Plan to attach the node policy to each node's IAM role, unless the role already has it.
+
+        Raises:
+            PreconditionError: A node has no IAM role.
+        """
+        # Nodes can share a role, so keep one node for each role name.
         nodes_by_role = {self.account.get_role_name(node): node for node in self.nodes}
+        # `get_role_name` returns "" for a node without a role, so the key "" holds such a node.
         if node := nodes_by_role.get(""):
             raise PreconditionError(
                 f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
@@ -282,10 +296,12 @@ class _JoinPlanner:
     def _plan_nodes(self, addresses: set[str]) -> None:
         """Choose each node's network interface for the addresses, and plan the nodes' tags.
 
-        A node keeps the interface that its tag names. Every other node uses the device index of
-        the interface that is already in use in the cluster, or else its primary interface.
+        If a node has the tag `TAG_INTERFACE`, the node keeps the interface in that tag. All other
+        nodes use the same device index as the interfaces that the cluster already uses (the lowest
+        index, if they differ). If the cluster uses no interface yet, they use the primary one.
         """
         cluster_tag = {TAG_CLUSTER: self.account.cluster}
+        # An interface is in use if it has one of the addresses or if a node's tag names it.
         in_use = {target for ip in addresses for target in self._find_targets(ip).values()}
         in_use |= {get_tags(node).get(TAG_INTERFACE, "") for node in self.nodes}
         attached = [interface for node in self.nodes for interface in node["NetworkInterfaces"]]
@@ -307,6 +323,8 @@ class _JoinPlanner:
                 raise PreconditionError(f"{problem}. Attach one.")
             self.interfaces[node["InstanceId"]] = interface
             eni_id = interface["NetworkInterfaceId"]
+            # The primary interface (device index 0) is the default, so it needs no tag that names
+            # it.
             interface_tag = {} if interface is devices.get(0) else {TAG_INTERFACE: eni_id}
             self._plan_tags(name, {node["InstanceId"]: tags}, cluster_tag | interface_tag)
             current_tags = {eni_id: interface_tags.get(eni_id, {})}
@@ -345,12 +363,14 @@ class _JoinPlanner:
         """Raise PreconditionError if the cluster cannot use the address.
 
         `cluster` and `stack` come from the address's tags, and must not name another cluster or
-        stack. An address that is new to the cluster must be unused, or point to exactly one node.
+        stack. Each is None if the tags lack that value. An address that is new to the cluster must
+        be unused, or point to exactly one node.
         """
         _check_cluster(self.account, address, cluster)
         self.account.check_stack(address, stack)
         targets = {} if address in self.resources else self._find_targets(address)
         node_interfaces = {item["NetworkInterfaceId"] for item in self.interfaces.values()}
+        # `source` is a route table ID for an overlay IP, and the address itself for an Elastic IP.
         for source, target in targets.items():
             if target not in node_interfaces:
                 location = target if source == address else f"{target} via {source}"
@@ -366,13 +386,18 @@ class _JoinPlanner:
             raise PreconditionError(message)
 
     def _plan_elastic_ip(self, ip: str, resource: str | None) -> None:
-        """Check an Elastic IP and plan its tags. `resource` is its --resource value, or None."""
+        """Check that the cluster can use an Elastic IP, and plan the IP's tags.
+
+        `resource` is the --resource value for this address, or None if the user omitted it.
+        """
         address = self.elastic_ips[ip]
         tags = get_tags(address)
         self._check_available(ip, tags.get(TAG_CLUSTER), tags.get(TAG_STACK))
         desired = {TAG_CLUSTER: self.account.cluster}
         if ip not in self.private_ip_indexes:
-            # Use the lowest free index, unless the address is already associated with a node.
+            # The Elastic IP is new to the cluster, so choose its private IP index. If the Elastic
+            # IP is already associated with a node, keep the index of that private IP. Otherwise,
+            # use the lowest index that none of the cluster's Elastic IPs uses.
             used_indexes = self.private_ip_indexes.values()
             index = next(index for index in count() if index not in used_indexes)
             for interface in self.interfaces.values():
@@ -400,7 +425,7 @@ class _JoinPlanner:
 
         Args:
             destination: The overlay IP as a route destination.
-            resource: The --resource value for this address, or None.
+            resource: The --resource value for this address, or None if the user omitted it.
             table_ids: Route tables to tag in addition to those that already have the address.
         """
         control_plane = self.account.control_plane
@@ -408,6 +433,7 @@ class _JoinPlanner:
         if unknown := [table_id for table_id in table_ids if table_id not in tables]:
             problem = f"{unknown[0]} is not a route table in the nodes' VPC"
             raise PreconditionError(f"{problem}. Available tables: {', '.join(tables)}")
+        # The settings in each route table's existing tag for this overlay IP, by table ID.
         declarations = {
             table_id: settings
             for table_id, table in tables.items()
@@ -429,7 +455,8 @@ class _JoinPlanner:
             command = 'make deploy ARGS="--parameter-overrides EnableOverlayIps=true"'
             raise PreconditionError(f"Overlay IPs are not enabled in the stack. Run: {command}")
         current: dict[str, str] = next(iter(declarations.values()), {})
-        # Run the check once even if no table declares the address yet.
+        # If no table declares the address yet, `current` is empty. The check must still run once,
+        # because it also verifies where the address's existing routes point.
         for declaration in declarations.values() or [current]:
             self._check_available(destination, declaration.get("cluster"), declaration.get("stack"))
         self.resources[destination] = resource or self.resources.get(destination, "vip")
@@ -440,6 +467,8 @@ class _JoinPlanner:
         pairs = [f"{key}={value}" for key, value in updated.items() if key != "cluster"]
         tag_value = " ".join([self.account.cluster, *pairs])
         desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
+        # The stack has a `RouteTablesRole` if another account owns the route tables. This command
+        # cannot tag the tables in that account, so the user must do it.
         if control_plane.parameters.get("RouteTablesRole"):
             tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
             self.warnings.append(
@@ -457,16 +486,16 @@ class _JoinPlanner:
             PreconditionError: An Elastic IP can never move to one of the nodes, because the node is
                 in a different network border group.
         """
-        names = sorted({node["Placement"]["AvailabilityZone"] for node in self.nodes})
-        if len(names) == 1:
-            self.warnings.append(f"All nodes are in {names[0]}. Add a node in another zone.")
-        name_filter = {"zone-name": names}
+        zone_names = sorted({node["Placement"]["AvailabilityZone"] for node in self.nodes})
+        if len(zone_names) == 1:
+            self.warnings.append(f"All nodes are in {zone_names[0]}. Add a node in another zone.")
+        name_filter = {"zone-name": zone_names}
         zones = self.account.describe("availability_zones", "AvailabilityZones", name_filter)
         border_groups = {zone["ZoneName"]: zone.get("NetworkBorderGroup") for zone in zones}
         for node in self.nodes:
             name = format_instance(node)
-            if (state := node["State"]["Name"]) != "running":
-                self.warnings.append(f"{name} is {state}. Start it, and run `join` again.")
+            if (instance_state := node["State"]["Name"]) != "running":
+                self.warnings.append(f"{name} is {instance_state}. Start it, and run `join` again.")
             interface = self.interfaces[node["InstanceId"]]
             private_ips = list_private_ips(interface)
             # The node's Elastic IPs that do not belong to the cluster, by private IP.
@@ -513,6 +542,7 @@ def _find_vpc_block(destination: str, table: Ec2Object) -> str:
         return ""
     local_routes = [route for route in table["Routes"] if route.get("GatewayId") == "local"]
     blocks = [route[key] for route in local_routes for key in _CIDR_KEYS if route.get(key)]
+    # Index 0 of the network is the overlay IP itself, because the network has only one address.
     return next((block for block in blocks if ip_network(destination)[0] in ip_network(block)), "")
 
 
@@ -535,7 +565,9 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
     account = Account(context, cluster)
     cluster_filter = {f"tag:{TAG_CLUSTER}": [cluster]}
     fields |= {"cluster": cluster, "gone": list(fields["gone"]), "by": get_operator_name()}
-    # The dry run is refused if a node has not left yet.
+    # The arbiter refuses this dry run if a node has not run `eip-agent setup --leave` yet, which
+    # stops the command before it changes anything. "known" is True if the arbiter has stored state
+    # for the cluster.
     is_known = context.control_plane.send("leave", dry_run=True, **fields)["known"]
     for address in account.describe("addresses", "Addresses", cluster_filter):
         account.check_stack(address["PublicIp"], get_tags(address).get(TAG_STACK))
@@ -546,7 +578,8 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
     notes += _plan_detach_policy(account, nodes, [node for node in instances if node not in nodes])
     for interface in account.describe("network_interfaces", "NetworkInterfaces", cluster_filter):
         _plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
-    # Untag the instances last, because a rerun after an interruption finds the roles by these tags.
+    # Untag the instances last. If the command is interrupted and run again, it needs their tags to
+    # find the nodes, and through the nodes the IAM roles.
     if nodes:
         keys = {key for node in nodes for key in get_tags(node)}
         _plan_untag(account, [node["InstanceId"] for node in nodes], keys)
@@ -562,11 +595,13 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
 
 
 def _plan_untag(account: Account, ids: list[str], keys: Collection[str], label: str = "") -> None:
-    """Plan to delete the arbiter's tags among `keys` from the EC2 objects with the given IDs.
+    """Plan to delete the arbiter's tags from the EC2 objects with the given IDs.
 
-    The description of the change names the objects by `label`, or else by their IDs.
+    `keys` are the tag keys to consider. Only the keys that start with `TAG_PREFIX` are deleted. The
+    description of the change names the objects by `label`, or by their IDs if `label` is empty.
     """
-    # The list must never be empty, because EC2 would then delete all tags.
+    # EC2 deletes all of an object's tags if the list of tags is empty. To prevent that, fall back
+    # to the cluster tag if no key matches.
     keys = sorted(key for key in keys if key.startswith(TAG_PREFIX)) or [TAG_CLUSTER]
     description = f"remove tags from {label or ' '.join(ids)}: {', '.join(keys)}"
     tags = [{"Key": key} for key in keys]
@@ -576,6 +611,8 @@ def _plan_untag(account: Account, ids: list[str], keys: Collection[str], label: 
 def _plan_untag_route_tables(account: Account) -> list[str]:
     """Plan to delete the route table tags for the cluster's overlay IPs, and return any warning."""
     pattern = f"{TAG_ROUTE_PREFIX}*"
+    # The stack has a `RouteTablesRole` if another account owns the route tables. This command
+    # cannot change the tags in that account.
     if account.control_plane.parameters.get("RouteTablesRole"):
         return [f"WARNING: Remove the {pattern} tags in the account that owns the route tables."]
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
@@ -586,7 +623,8 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
                 account.check_stack(destination, settings.get("stack"))
                 keys.append(TAG_ROUTE_PREFIX + destination)
         if keys:
-            # Keep the tag that permits route changes if another cluster still uses the table.
+            # If all of the table's overlay IPs belong to this cluster, no other cluster uses the
+            # table. In that case, also delete the tag that permits route changes.
             if len(keys) == len(overlay_ips):
                 keys.append(TAG_ROUTES)
             _plan_untag(account, [table["RouteTableId"]], keys)
@@ -598,8 +636,8 @@ def _plan_detach_policy(
 ) -> list[str]:
     """Plan to detach the node policy from the roles of `nodes`.
 
-    A role keeps the policy if one of `other_nodes`, which belong to other clusters, also uses the
-    role. Return a note for the user about each such role.
+    `other_nodes` are the nodes of other clusters. If one of those nodes uses the same role, the
+    role keeps the policy. Return a note for the user about each role that keeps the policy.
     """
 
     def index_by_role(instances: Sequence[Ec2Object]) -> dict[str, Ec2Object]:

@@ -47,8 +47,9 @@ class Context:
     def get_setting(self, name: str) -> str:
         """Return a setting from the command line, the environment or the configuration file.
 
-        The sources take precedence in that order. Return "" if the setting is not set, or if an
-        AWS environment variable sets it, because boto3 then reads that variable.
+        The sources take precedence in that order. Return "" if no source has the setting. Also
+        return "" if the value comes from an AWS environment variable, such as AWS_PROFILE. For
+        "", `ControlPlane` and boto3 read those variables themselves.
         """
         if value := self.options.get(name):
             return str(value)
@@ -86,14 +87,18 @@ class Context:
         raise CommandError(f"Specify a cluster: {names}", ExitCode.USAGE)
 
     def print_result(self, response: Mapping[str, Any], view: RenderableType | None = None) -> None:
-        """Print the response as JSON with --json. Otherwise print `view`, or else the message."""
+        """Print the result of a command on stdout.
+
+        With --json, print `response` as JSON. Otherwise, print `view`, which is the response
+        formatted for the terminal. If `view` is None, print the response's message.
+        """
         if self.is_json_output:
             click.echo(json.dumps(response, indent=2))
         else:
             output.print_view(str(response["message"]) if view is None else view)
 
     def confirm(self, question: str, *, yes: bool, skip_options: str = "--yes") -> None:
-        """Ask the user to confirm a change, and return only if the change may proceed.
+        """Ask the user to confirm a change, and return only if the change is confirmed.
 
         Args:
             question: The text of the prompt.
@@ -113,7 +118,10 @@ class Context:
 
 
 def complete_cluster(click_context: click.Context, _parameter: Any, prefix: str) -> list[str]:
-    """Return the cluster names that start with `prefix`, for shell completion, or [] on errors."""
+    """Return the cluster names that start with `prefix`, for shell completion.
+
+    Return [] if the clusters cannot be listed.
+    """
     try:
         response = click_context.ensure_object(Context).control_plane.send("list", limit=1_000)
     except CommandError:
@@ -125,8 +133,9 @@ def complete_cluster(click_context: click.Context, _parameter: Any, prefix: str)
 def _store_option(click_context: click.Context, parameter: click.Parameter, value: Any) -> None:
     """Save a global option in `Context.options`, and start logging if the option is --debug.
 
-    Click calls this function for both the group and the subcommand. An option that was not given
-    is skipped, so that the subcommand does not erase a value from before the command name.
+    A global option can appear before or after the command name, so Click calls this function once
+    for each position. If the option is absent from a position, `value` is None or False. Such a
+    value is not saved, because it would overwrite the value from the other position.
     """
     if value and parameter.name:
         click_context.ensure_object(Context).options[parameter.name] = value

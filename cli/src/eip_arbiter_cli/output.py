@@ -40,7 +40,7 @@ def create_console(*, stderr: bool = False) -> Console:
     """Return a console that wraps and colors its output only when it writes to a terminal."""
     is_terminal = (sys.stderr if stderr else sys.stdout).isatty()
     width = None if is_terminal else _PIPED_WIDTH_COLUMNS
-    # Text from nodes and operators may contain brackets and colons, which Rich would otherwise
+    # Text from nodes and operators might contain brackets and colons, which Rich would otherwise
     # interpret as markup and emoji codes.
     return Console(stderr=stderr, width=width, highlight=False, markup=False, emoji=False)
 
@@ -122,9 +122,10 @@ def render_plan(response: Json) -> RenderableType:
     """Render a `plan` response: where each address would move if the given node failed."""
     table = _create_table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
     for address in response["addresses"]:
+        # An address that is on a node other than the failed node does not move.
         is_on_other_node = address["from"] not in {None, response["node"]}
         source = address["from"] or "none"
-        target = "stays" if is_on_other_node else address["to"] or "none"
+        target = "stays" if is_on_other_node else (address["to"] or "none")
         reasons = "; ".join(address["reasons"]) or "-"
         table.add_row(format_address(address), source, target, address["message"], reasons)
     return table
@@ -141,19 +142,22 @@ def _render_problems(problems: Sequence[Json], current_action: str = "") -> list
     parts: list[RenderableType] = []
     for problem in (problem for problem in problems if not problem["cause"]):
         silenced = ", silenced" if problem["silenced_until_ms"] else ""
+        # A `since_ms` of 0 is treated as an unknown start time, which is shown as "-".
         suffix = f" ({problem['key']}, for {format_age(problem['since_ms'] or None)}{silenced})"
         style = SEVERITY_STYLES.get(problem["severity"], "")
         parts.append(Text.assemble((problem["message"], style), suffix))
         related = [problem]
-        # The details of an outage (severity "critical") already include the reason for each node.
+        # Also show the details of the problems that this problem caused. An outage (severity
+        # "critical") is the exception, because its own details already give the reason for each
+        # node.
         if problem["severity"] != "critical":
             related += [other for other in problems if other["cause"] == problem["key"]]
         parts += [Text(f"  {item['details']}") for item in related if item["details"]]
         remediation = f"Run: {problem['command']}"
         if problem.get("action") == current_action:
             remediation = f"See docs/runbook.md#{problem['runbook']}"
-        # Rich does not wrap a Segment. If the terminal wraps the command instead, the user can
-        # still copy and paste the command as one line.
+        # Rich wraps long text by inserting line breaks, which would break a command that the user
+        # copies. Use a Segment, which Rich does not wrap.
         parts.append(Segments([Segment(f"  {remediation}\n\n")]))
     return parts
 
@@ -169,7 +173,8 @@ def _format_node_row(node: Json) -> list[str]:
     """Return the cells for the columns NODE, INSTANCE, PACEMAKER, REPORT, MEMBERS and RESOURCES.
 
     MEMBERS lists the cluster members that the node can reach. If the node has stopped reporting,
-    its states are marked as unknown and MEMBERS is empty, because the last report may be outdated.
+    its last report might be outdated. In that case, the Pacemaker and resource states are marked as
+    unknown, and MEMBERS is empty.
     """
     if node["report"] is None:
         return [node["node"], node["instance"], "-", "never", "-", "-"]
@@ -188,19 +193,28 @@ def _format_node_row(node: Json) -> list[str]:
 
 
 def format_address(address: Json) -> str:
-    """Return an address with its Pacemaker resource, as in "203.0.113.10 (eip)", or "-" for {}."""
+    """Return an address with its Pacemaker resource, as in "203.0.113.10 (eip)".
+
+    Return "-" if `address` is empty.
+    """
     return f"{address['address']} ({address['resource']})" if address else "-"
 
 
 def format_age(since_ms: float | None) -> str:
-    """Return the time since a Unix timestamp in milliseconds, as in "3 h", or "-" for None."""
+    """Return the time that has passed since `since_ms`, as in "3 h".
+
+    `since_ms` is in milliseconds since the epoch. Return "-" if `since_ms` is None.
+    """
     return "-" if since_ms is None else _format_duration(max(0, time.time() - since_ms / 1000))
 
 
 def _format_duration(seconds: float) -> str:
     """Return a duration, rounded down to the largest unit that fits, as in "3 h"."""
-    length, symbol = next((unit for unit in _TIME_UNITS if seconds >= unit[0]), _TIME_UNITS[-1])
-    return f"{int(seconds // length)} {symbol}"
+    # A duration of less than one second uses the smallest unit.
+    unit_seconds, symbol = next(
+        (unit for unit in _TIME_UNITS if seconds >= unit[0]), _TIME_UNITS[-1]
+    )
+    return f"{int(seconds // unit_seconds)} {symbol}"
 
 
 def format_time(timestamp: str) -> str:

@@ -96,7 +96,8 @@ def parse_envelope(event: Any) -> Envelope:
 def is_url_request(event: Any) -> bool:
     """Return True if the event is a request to the function URL.
 
-    A node cannot forge this, because it cannot add top-level keys to an EventBridge event.
+    Only such a request has the top-level key `requestContext`. A node cannot make an EventBridge
+    event look like a request, because a sender cannot add top-level keys to an event.
     """
     return isinstance(event, dict) and isinstance(event.get("requestContext"), dict)
 
@@ -132,20 +133,20 @@ def parse_instance_state(event: Any) -> tuple[str, str, int]:
     """Parse an "EC2 Instance State-change Notification" event.
 
     Returns:
-        The instance ID, the new state (such as `"stopping"`), and the time of the event in
-        milliseconds since the epoch.
+        Three values. The first is the instance ID. The second is the instance's new state, such as
+        `"stopping"`. The third is the time of the event, in milliseconds since the epoch.
 
     Raises:
         ReportRejected: The event is invalid. The reason is `malformed`.
     """
     detail = event.get("detail")
     instance_id = detail.get("instance-id") if isinstance(detail, dict) else None
-    state = detail.get("state") if isinstance(detail, dict) else None
+    instance_state = detail.get("state") if isinstance(detail, dict) else None
     if not isinstance(instance_id, str) or not INSTANCE_ID_PATTERN.match(instance_id):
         raise ReportRejected("malformed", "the EC2 event has no valid instance ID")
-    if not isinstance(state, str) or not TEXT_PATTERN.match(state):
+    if not isinstance(instance_state, str) or not TEXT_PATTERN.match(instance_state):
         raise ReportRejected("malformed", "the EC2 event has no valid state")
-    return instance_id, state, _parse_event_time_ms(event)
+    return instance_id, instance_state, _parse_event_time_ms(event)
 
 
 def _parse_report_from_sender(detail: Any, sender_id: str) -> NodeReport:
@@ -170,8 +171,10 @@ def _parse_body(event: Mapping[str, Any]) -> dict[str, Any]:
     try:
         if event.get("isBase64Encoded") and isinstance(body, str):
             body = base64.b64decode(body, validate=True)
+        # A missing body is replaced by "", which the parser rejects as invalid JSON.
         return parse_json_object(body if isinstance(body, (str, bytes)) else "")
     except ValueError as error:  # This includes `binascii.Error` for invalid Base64.
+        # Limit the message to 200 characters.
         raise ReportRejected("malformed", f"invalid request body: {error}"[:200]) from None
 
 

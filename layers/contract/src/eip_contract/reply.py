@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-# Verdicts: the start may succeed, must keep waiting, or must fail.
+# Verdicts: the start is allowed to succeed, must keep waiting, or must fail.
 ACCEPT, WAIT, REFUSE = "yours", "wait", "no"
 
 # Reason codes. The message in `REASONS` explains each code.
@@ -89,7 +89,7 @@ class Reply(NamedTuple):
 
     @property
     def is_split_brain(self) -> bool:
-        """Return True if the node claimed an IP whose holder still reports that it is active."""
+        """Return True if the node claimed an IP while the holder still reports being active."""
         return self.reason in (CHALLENGE_OPEN, SPLIT_BRAIN)
 
     def is_for_claim(self, claim: tuple[int, int]) -> bool:

@@ -89,7 +89,7 @@ class ReasonCode(Enum):
 
     A code gives the most likely cause of a negative or unknown `ResourceState.could_run` or
     `ResourceState.next_node`. Programs act on the code and only display the accompanying message.
-    A release may add codes, which an older reader treats as `UNKNOWN`.
+    A later release might add codes, which an older reader treats as `UNKNOWN`.
     """
 
     UNKNOWN = "unknown"
@@ -170,17 +170,18 @@ class ResourceState:
 
     Attributes:
         state: One of `RESOURCE_STATES`.
-        for_ms: How long the resource has been in this state, by the node's monotonic clock, so
-            that the clocks of two machines are never compared. It can only delay a decision.
+        for_ms: How long the resource has been in this state, by the node's monotonic clock. The
+            report has a duration instead of a timestamp, so that the clocks of two machines are
+            never compared. The value can only delay a decision.
         could_run: Whether Pacemaker would run the resource on this node if it had to fail over.
         next_node: The node on which the resource would run if the active node failed, or "" if it
-            would not run anywhere. It may be a Pacemaker Remote node. If no node has the IP, the
-            prediction assumes the failure of the node that runs the resource.
-        reason: A message that explains `reason_code`. It is only displayed.
+            would not run anywhere. The node can be a Pacemaker Remote node. If no node has the IP,
+            the prediction assumes the failure of the node that runs the resource.
+        reason: A message that explains `reason_code`. The message is only for display.
         claim: The `seq` of the first report about the current start operation. It is set while the
             start waits for the arbiter, and while a failed start bans the resource from this node.
-        group: The Pacemaker group or clone that contains the resource, if it also contains another
-            resource that the agent monitors; otherwise "".
+        group: The Pacemaker group or clone that contains the resource. The value is "" unless the
+            agent also monitors another resource in the same group or clone.
         reason_code: Why `could_run` or `next_node` is negative or unknown.
     """
 
@@ -306,13 +307,14 @@ class NodeReport:
     def opens_challenge(self) -> bool:
         """Return True if this node cannot reach another node or is waiting for a grant.
 
-        Such a report starts a challenge: a period in which the active node must report in order to
-        keep its IP.
+        Such a report suggests that the active node might have failed, so it starts a challenge. A
+        challenge is a period in which the active node must report in order to keep its IP.
         """
         return bool(self.suspects or self.awaiting)
 
     def to_detail(self) -> dict[str, Any]:
         """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
+        # These properties are omitted if they are empty or false.
         optional = {"peers": list(self.peers), "followed": list(self.followed), "left": self.left}
         return {
             "schema_version": SCHEMA_VERSION,
@@ -352,7 +354,8 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("malformed", "the report is not a JSON object")
     if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
         raise ReportRejected("schema_version", _describe_version_mismatch(version))
-    # The properties with a default may be omitted, but must not be null.
+    # Supply the defaults of the optional properties. An explicit null overrides the default, and is
+    # then rejected as invalid.
     reader = FieldReader({"peers": [], "followed": [], "left": False, **detail})
     has_corosync_cluster = reader.has("corosync_cluster")
     report = NodeReport(
@@ -423,7 +426,8 @@ def _read_resources(report: FieldReader) -> dict[str, ResourceState]:
     resources = report.read_object("resources", MAX_RESOURCES)
     states = {}
     for name in resources.values:
-        # Check the name first, because error messages about the resource's fields include it.
+        # Error messages about a resource's fields contain the resource's name without escaping. The
+        # name is untrusted, so validate it before reading the fields.
         if NAME_PATTERN.match(name):
             states[name] = _read_resource(resources.read_object(name, MAX_PROPERTIES))
         else:
@@ -451,6 +455,8 @@ def _read_resource(resource: FieldReader) -> ResourceState:
 def _read_failing_checks(health: FieldReader) -> tuple[str, ...]:
     """Read the report's `health` object, and return the descriptions of the failing checks."""
     failing = health.read_strings("failing", TEXT_PATTERN, MAX_RESOURCES)
+    # The report contradicts itself if `ok` is true although checks fail, or false although none
+    # fails.
     if health.read_boolean("ok") == bool(failing):
         health.add_error("ok", "must be true if health.failing is empty, and false otherwise")
     return failing

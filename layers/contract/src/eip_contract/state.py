@@ -99,12 +99,13 @@ class AddressStatus:
     Attributes:
         resource: The name of the IP's Pacemaker resource.
         ip: The Elastic IP, or the route destination of an overlay IP.
-        holder: The ID of the instance that has been granted the IP, or None.
+        holder: The ID of the instance that has been granted the IP, or None if there is none.
         term: The number of the current grant.
         phase: `MOVING` while the IP is being moved to the holder, and otherwise `SETTLED`.
-        request_id: The ID of the pending failover request, or None.
-        request_target: The ID of the instance to which that request moves the IP, or None.
-        request_until_ms: When that request expires, in milliseconds since the epoch, or 0.
+        request_id: The ID of the pending failover request, or None if no request is pending.
+        request_target: The ID of that request's target instance, or None if no request is pending.
+        request_until_ms: When that request expires, in milliseconds since the epoch. The value is 0
+            if no request is pending.
         request_force: Whether the operator made the request with `--force`.
         private_ip_index: Which of the holder's private IPs the Elastic IP is associated with, where
             0 is the primary IP. It is `NO_PRIVATE_IP` for an overlay IP.
@@ -130,7 +131,10 @@ class AddressStatus:
 
     @property
     def is_contested(self) -> bool:
-        """Return True if another node claims the IP, so the holder must keep reporting quickly."""
+        """Return True if another node claims the IP while the holder still reports being active.
+
+        In that case, the holder must keep reporting at the fast interval to show that it is alive.
+        """
         return any(node_reply.is_split_brain for node_reply in self.replies.values())
 
     @property
@@ -147,7 +151,8 @@ class NodeStatus(NamedTuple):
     Attributes:
         name: The Pacemaker node name; empty if the item has no report from the node.
         last_report: The `(incarnation, seq)` of the newest report that the arbiter has accepted,
-            or None. A reader that sees this value advance knows that the node is still reporting.
+            or None if the item has no report from the node. A reader that sees this value advance
+            knows that the node is still reporting.
         is_late: That report was delivered too late to prove that the node is alive now.
         is_voter: The node has reported that it uses the arbiter as its Corosync quorum device.
         interface_id: The network interface that receives floating IPs.
@@ -156,7 +161,8 @@ class NodeStatus(NamedTuple):
         own_elastic_ips: The instance's Elastic IPs that do not belong to the cluster, by private
             IP.
         endangered_ip: The entry of `own_elastic_ips` that EC2 would disassociate if a floating IP
-            moved to this node, or "". EC2 allows only one Elastic IP per private IP.
+            moved to this node, because EC2 allows only one Elastic IP per private IP. The value is
+            "" if no entry is at risk.
         tag_errors: A message that lists the instance's invalid tags, if any.
         nofailover: The instance is tagged so that automatic failover skips it.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
@@ -215,7 +221,7 @@ class ClusterStatus:
 
         Args:
             instance_id: The instance that claims the IP.
-            resource: The name of the IP's Pacemaker resource. The result is None if it is unknown.
+            resource: The name of the IP's Pacemaker resource. For an unknown name, return None.
             claim: The `(incarnation, seq)` of the first report that contained the claim.
         """
         address = self.addresses.get(resource)
@@ -226,7 +232,8 @@ class ClusterStatus:
         if is_holder and address.phase == SETTLED:
             return Reply(reply.ASSOCIATED)
         stored = address.replies.get(instance_id)
-        # An acceptance is valid only while the node is still the holder.
+        # Use the stored reply if it is for this claim. Ignore a stored acceptance if the node is no
+        # longer the holder.
         if stored and stored.is_for_claim(claim) and (is_holder or stored.verdict != reply.ACCEPT):
             return stored
         return Reply(reply.MOVING if is_holder else reply.UNDECIDED)
@@ -234,8 +241,8 @@ class ClusterStatus:
     def interface_problem(self, instance_id: str, resource: str) -> str:
         """Return why the instance's network interface cannot accept the resource's floating IP.
 
-        The result is a phrase that follows the node's name. It is "" if the interface can accept
-        the IP according to the stored EC2 data, or if the instance or the resource is unknown.
+        The caller puts the node's name before the returned phrase. The result is "" if the stored
+        EC2 data shows no problem. It is also "" if the instance or the resource is unknown.
         """
         address = self.addresses.get(resource)
         node = self.node(instance_id)
@@ -286,10 +293,12 @@ def from_attribute(attribute: Mapping[str, Any]) -> Any:
         ValueError: The state item does not use this attribute type, or a number is not an integer
             within the supported range.
     """
+    # An attribute value has exactly one key, which names its type.
     ((kind, value),) = attribute.items()
     if kind == "N":
         number = int(value)
         if abs(number) > MAX_COUNTER:
+            # `!a:.40` formats the value with `ascii()` and keeps only the first 40 characters.
             raise ValueError(f"{value!a:.40} is out of range for the state item")
         return number
     if kind in ("S", "BOOL"):
@@ -340,7 +349,8 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         paused_until_ms=_require_int(item.get(PAUSED_UNTIL, 0)),
         table_id=_require_str(item.get(TABLE_ID, "")),
         tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
-        # A later release may append values to a stored vote, so only the known values are read.
+        # A stored vote is a list of the four fields of `Vote`. A later release might append more
+        # values, which are ignored.
         votes={
             instance_id: Vote(_require_str(values[0]), *map(_require_int, values[1:4]))
             for instance_id, values in item.get(VOTES, {}).items()
@@ -364,7 +374,8 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
         private_ip_index=_require_int(record.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_require_str(record.get(ALLOCATION, "")),
         target_stopped=bool(record.get(TARGET_STOPPED, False)),
-        # A later release may append values to a stored reply, so only the known values are read.
+        # A stored reply is a list of the four fields of `Reply`: the reason and three numbers. A
+        # later release might append more values, which are ignored.
         replies={
             instance_id: Reply(_require_str(reason), *map(_require_int, numbers[:3]))
             for instance_id, (reason, *numbers) in record.get(REPLIES, {}).items()
@@ -381,6 +392,8 @@ def _read_node(record: Mapping[str, Any], used_indexes: set[int]) -> NodeStatus:
     """
     elastic_ips = record.get(OWN_ELASTIC_IPS, {})
     private_ips = tuple(record[PRIVATE_IPS])
+    # A floating IP that moves to this node replaces the node's own Elastic IP on the same private
+    # IP. If several Elastic IPs are at risk, only the last one is returned.
     used_private_ips = (ip for index, ip in enumerate(private_ips) if index in used_indexes)
     endangered_ips = [elastic_ips[ip] for ip in used_private_ips if elastic_ips.get(ip)]
     return NodeStatus(
@@ -402,6 +415,7 @@ def _read_report_number(record: Mapping[str, Any]) -> tuple[int, int]:
 def _require_int(value: Any) -> int:
     """Return the value if it is an integer, and otherwise raise `TypeError`."""
     if not isinstance(value, int):
+        # `!a:.40` formats the value with `ascii()` and keeps only the first 40 characters.
         raise TypeError(f"{value!a:.40} is not an integer")
     return value
 
@@ -409,6 +423,7 @@ def _require_int(value: Any) -> int:
 def _require_str(value: Any) -> str:
     """Return the value if it is a string, and otherwise raise `TypeError`."""
     if not isinstance(value, str):
+        # `!a:.40` formats the value with `ascii()` and keeps only the first 40 characters.
         raise TypeError(f"{value!a:.40} is not a string")
     return value
 

@@ -21,7 +21,7 @@ IPV4_PATTERN = re.compile(r"(?:(?:25[0-5]|2[0-4][0-9]|1?[0-9]?[0-9])(?:\.(?!\Z)|
 """An IPv4 address in dotted decimal notation."""
 
 TEXT_PATTERN = re.compile(r"[\x20-\x7e]{1,120}\Z", re.ASCII)
-"""Free text. Only printable ASCII is allowed, because it is shown in logs, pages and terminals."""
+"""Free text. Only printable ASCII is allowed, because logs, pages and terminals show the text."""
 
 MAX_COUNTER = 2**53 - 1
 """The largest integer that every JSON parser can represent exactly."""
@@ -120,7 +120,7 @@ class FieldReader:
         return FieldReader(entries, f"{self.prefix}{key}", self.errors)
 
     def read_strings(self, key: str, pattern: re.Pattern[str], max_entries: int) -> tuple[str, ...]:
-        """Return a list's strings, and record an error for each entry that does not match."""
+        """Return the strings in a list, and record an error for each one that fails the pattern."""
         entries = self.read_list(key, max_entries)
         return tuple(entries.read_string(index, pattern) for index in entries.values)
 
@@ -135,8 +135,8 @@ def parse_json_object(text: str | bytes) -> dict[str, Any]:
     """Parse an untrusted JSON object.
 
     The nesting depth is checked first, because `json.loads` is recursive. About a thousand nested
-    brackets make it raise `RecursionError`, and on Python 3.13, about ten thousand can crash the
-    process.
+    brackets make `json.loads` raise `RecursionError`. On Python 3.13, about ten thousand can crash
+    the process.
 
     Raises:
         ValueError: The text is not valid JSON, is not an object, or is nested too deeply.
@@ -150,6 +150,7 @@ def parse_json_object(text: str | bytes) -> dict[str, Any]:
         if token == '"':  # noqa: S105 - this is a JSON token, not a credential
             is_in_string = not is_in_string
         elif not is_in_string:
+            # An opening bracket adds a level, and a closing bracket removes one.
             depth += {"[": 1, "{": 1, "]": -1, "}": -1}.get(token, 0)
             if depth > _MAX_JSON_DEPTH:
                 raise ValueError(f"the JSON is nested more than {_MAX_JSON_DEPTH} levels deep")

@@ -14,16 +14,16 @@ from typing import NamedTuple
 
 # The values of `Vote.state`.
 LENT = "lent"
-"""The node may cast the vote as long as its reports reach the arbiter."""
+"""The node is allowed to cast the vote as long as its reports reach the arbiter."""
 KEPT = "kept"
-"""The node may cast the vote even if its reports do not reach the arbiter."""
+"""The node is allowed to cast the vote even if its reports do not reach the arbiter."""
 RECALLED = "recalled"
 """The node must return the vote."""
 REFUSED = "refused"
 """The other node has the vote."""
 
 LEASE_MS = 20_000
-"""How long a node may cast a `LENT` vote after sending a report that the arbiter received."""
+"""How long a `LENT` vote stays valid after the node sends a report that reaches the arbiter."""
 
 DEVICE_TIMEOUT_MS = 10_000
 """How long Corosync keeps counting the vote after the agent dies.
@@ -39,9 +39,9 @@ class Ballot(NamedTuple):
         ring: The sequence number of Corosync's current membership.
         last_full_ring: The sequence number of the last membership that included both nodes.
         votes_returned: How many times the node has returned the vote in this membership.
-        keeps_vote: The node may cast the vote even while its reports do not reach the arbiter.
-        reconnected: The node's reports did not reach the arbiter until a moment ago, so an AWS
-            outage may be the reason why other nodes are not reporting.
+        keeps_vote: The node is allowed to vote even while its reports do not reach the arbiter.
+        reconnected: The node's reports did not reach the arbiter until a moment ago. The cause
+            might be an AWS outage, which would also explain why other nodes are not reporting.
     """
 
     ring: int = 0
@@ -52,7 +52,10 @@ class Ballot(NamedTuple):
 
     @property
     def needs_vote(self) -> bool:
-        """Return True if the node is alone in its membership, and therefore requests the vote."""
+        """Return True if the node is alone in its membership, and therefore requests the vote.
+
+        The node is alone if the current membership is not the last one that included both nodes.
+        """
         return self.ring != self.last_full_ring
 
 
@@ -72,6 +75,9 @@ class Vote(NamedTuple):
     at_ms: int = 0
 
     def is_for_ballot(self, ballot: Ballot | None) -> bool:
-        """Return True if this is the reply to the given ballot and not to an earlier request."""
+        """Return True if this is the reply to the given ballot and not to an earlier request.
+
+        `ring` and `votes_returned` identify a request. Return False if `ballot` is None.
+        """
         requested = (ballot.ring, ballot.votes_returned) if ballot else None
         return requested == (self.ring, self.votes_returned)
