@@ -1,11 +1,12 @@
 """Timeouts and retry settings for the AWS clients, and helpers for calling EC2.
 
 Every client has short timeouts, so that the duration of each call has a known limit. The `call_*`
-helpers convert botocore's exceptions to `Ec2Error`, whose `kind` indicates whether the
-call may have taken effect.
+helpers convert botocore's exceptions to `Ec2Error`. The error's `kind` indicates whether the call
+might have taken effect.
 
-A *move* points a floating IP to another node. An Elastic IP is moved by associating it, and an
-*overlay IP*, which is a private IP that VPC route tables direct to a node, by changing its routes.
+A *move* points a floating IP to another node. An Elastic IP is moved by associating it with the
+node. An *overlay IP* is a private IP that VPC route tables direct to a node, so it is moved by
+changing those routes.
 """
 
 from __future__ import annotations
@@ -52,8 +53,8 @@ def _build_config(connect_seconds: float, read_seconds: float, *, attempts: int)
 
 
 EC2_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=1)
-"""The configuration for moves and their dry runs. botocore must not retry, because a move has a
-deadline. `call_with_retry` retries a call only if there is enough time."""
+"""The configuration for moves and their dry runs. A move has a deadline, which botocore's automatic
+retries could exceed, so they are off. `call_with_retry` retries instead, if time permits."""
 EC2_ROUTE_READ_CONFIG = _build_config(connect_seconds=0.5, read_seconds=0.5, attempts=1)
 """The configuration for reading route tables before and after a route change. The routes are
 changed even if a read fails. The timeouts are short so that moving an overlay IP takes no longer
@@ -62,8 +63,8 @@ EC2_DASHBOARD_CONFIG = _build_config(EC2_CONNECT_SECONDS, read_seconds=2, attemp
 """The configuration for looking up the nodes' Availability Zones. The timeout is short because a
 dashboard without the zones is better than a slow dashboard."""
 EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)
-"""The configuration for the reconciler, which checks all clusters once a minute. botocore may back
-off and retry, because no move's deadline depends on these calls."""
+"""The configuration for the reconciler, which checks all clusters once a minute. botocore is
+allowed to back off and retry, because no move waits for these calls."""
 DYNAMODB_CONFIG = _build_config(connect_seconds=1, read_seconds=1, attempts=2)
 """The configuration for DynamoDB, which normally responds within milliseconds."""
 EVENTS_CONFIG = DYNAMODB_CONFIG
@@ -74,7 +75,7 @@ def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> 
     """Convert a botocore exception to an `Ec2Error` with the matching `FailureKind`.
 
     This is the only function that classifies EC2's errors. If the HTTP status is 500 or higher, EC2
-    may have run the call, so the outcome is unknown. See
+    might have run the call, so the outcome is unknown. See
     https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
     """
     if not isinstance(error, ClientError):
@@ -82,15 +83,16 @@ def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> 
         kind = FailureKind.NOT_SENT if never_connected else FailureKind.UNKNOWN
         return Ec2Error(type(error).__name__, str(error), kind)
     status = error.response["ResponseMetadata"]["HTTPStatusCode"]
-    # A proxy or load balancer can respond without an error code.
+    # A proxy or load balancer can respond without an error code. The HTTP status is then the code.
     code = error.response.get("Error", {}).get("Code") or str(status)
     if code in THROTTLING_CODES or status == HTTPStatus.TOO_MANY_REQUESTS:
         kind = FailureKind.THROTTLED
     elif status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.REQUEST_TIMEOUT:
         kind = FailureKind.UNKNOWN
     else:
-        # REJECTED means that the call would fail for any node, and DENIED that it fails for this
-        # node. An IP that is already associated is unavailable to every node.
+        # DENIED means that the call failed for this node but might succeed for another node.
+        # REJECTED means that the call would fail for any node, as it does if the IP is already
+        # associated.
         kind = FailureKind.REJECTED if code == ALREADY_ASSOCIATED else FailureKind.DENIED
     return Ec2Error(code, str(error), kind)
 
@@ -104,6 +106,7 @@ def call_with_retry(method: Callable[..., Any], **parameters: Any) -> Any:
     Raises:
         Ec2Error: EC2 returned an error or did not respond in time.
     """
+    # The first attempt must fail by this time, so that the delay also fits into the retry window.
     retry_deadline = time.monotonic() + EC2_RETRY_WINDOW_SECONDS - EC2_RETRY_DELAY_SECONDS
     try:
         return call_once(method, **parameters)
@@ -115,7 +118,7 @@ def call_with_retry(method: Callable[..., Any], **parameters: Any) -> Any:
     try:
         return call_once(method, **parameters)
     except Ec2Error as second_error:
-        # If the first attempt got no definite response, that attempt may still take effect. The
+        # If the first attempt got no definite response, that attempt might still take effect. The
         # overall outcome is then unknown, regardless of why the second attempt failed.
         if not first_error.is_definite:
             second_error.kind = FailureKind.UNKNOWN
@@ -135,9 +138,10 @@ def call_once(method: Callable[..., Any], **parameters: Any) -> Any:
 
 
 def call_dry_run(method: Callable[..., Any], **parameters: Any) -> str | None:
-    """Make a dry run, and return the error code that the real call would get, or None for success.
+    """Make a dry run, and return the error code that the real call would get.
 
-    Only the code is returned, because EC2's error message differs from call to call.
+    Return None if the real call would succeed. EC2's error message is not returned, because it
+    differs from call to call even if the cause is the same.
 
     Raises:
         Ec2Error: The dry run was throttled or got no definite response, so it does not predict the

@@ -2,17 +2,17 @@
 
 This module works with plain Python values rather than DynamoDB's typed attributes. The keys that
 nodes also read are defined in `eip_contract.state`, and the other keys are defined here. Keys are
-short and default values are omitted, because the item of a two-node cluster must stay below 1 KB,
-which is one write capacity unit.
+short and default values are omitted, because DynamoDB charges for a write by the item's size, in
+steps of 1 KB. The item of a two-node cluster must stay below 1 KB.
 
 Terms:
 
 - A *record* is the map that stores one object, such as a node or a floating IP (`Address`).
 - A *report* is the status message that each node sends periodically.
 - A *challenge* begins when a node asks for an IP or loses contact with a peer.
-- The *outbox* holds history entries that may not have been copied to their own items yet.
+- The *outbox* holds each history entry until the entry has been copied to its own item.
 - A *tombstone* identifies the last report of a removed node, so that older reports are rejected.
-- The *version* is a counter in the state item that makes writes a compare-and-swap.
+- The *version* is a counter in the state item. A writer checks it to detect concurrent changes.
 """
 
 from __future__ import annotations
@@ -56,8 +56,9 @@ RESOURCE_STATES = "k"
 RESOURCE_DETAILS = "c"
 """In a report's record, the key of the optional `ResourceState` fields, by resource name."""
 REASON_CODES = "rc"
-"""In a report's record, the key of `ResourceState.reason_code`, by resource name. The codes have
-their own key because an older release would reject a longer list in `RESOURCE_DETAILS`."""
+"""In a report's record, the key of `ResourceState.reason_code`, by resource name. The codes are
+not appended to the lists in `RESOURCE_DETAILS`, because an older release would reject the longer
+lists after a rollback."""
 
 T = TypeVar("T")
 
@@ -101,8 +102,9 @@ class Codec(Generic[T]):
     def encode(self, value: T) -> dict[str, Any]:
         """Return the record for `value`, omitting default values unless their key sets `always`.
 
-        The record must equal the record that DynamoDB later returns (for example, lists instead of
-        tuples), because a retried write compares the two to detect that it has already succeeded.
+        A retried write compares this record with the stored record to detect whether an earlier
+        attempt succeeded. The record must therefore use the types that DynamoDB returns, such as
+        lists instead of tuples.
         """
         return {
             spec.name: spec.encode(getattr(value, name))
@@ -136,14 +138,14 @@ def _decode_list(record_type: type[T], values: Sequence[Any]) -> T:
 def _encode_progress(progress: RequestProgress) -> list[str]:
     """Return a node's progress on an operator's failover request as a list.
 
-    To keep the item small, the detail is stored only for a failure. It is not used otherwise.
+    To keep the item small, `progress.detail` is stored only for a failure. No other state needs it.
     """
     values = [progress.id, progress.state]
     return [*values, progress.detail] if progress.state == "failed" else values
 
 
 def _build_instance_map_key(name: str, record_type: type[Reply | Takeover | Vote]) -> Key:
-    """Return the `Key` for a map from instance IDs to named tuples, which are stored as lists."""
+    """Return the `Key` for a map from instance IDs to named tuples. Each tuple becomes a list."""
     return Key(
         name,
         lambda raw: {instance: _decode_list(record_type, raw[instance]) for instance in raw},
@@ -202,6 +204,7 @@ _ADDRESS = Codec(
     kind=key.KIND,
     private_ip_index=Key(
         key.PRIVATE_IP_INDEX,
+        # An overlay IP has the index None, which is stored as `NO_PRIVATE_IP`.
         lambda raw: None if raw == key.NO_PRIVATE_IP else raw,
         lambda index: key.NO_PRIVATE_IP if index is None else index,
     ),
@@ -255,10 +258,10 @@ _CLUSTER = Codec(
 
 
 def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
-    """Build a cluster's state from its state item, with outbox and tombstones oldest first."""
+    """Build a cluster's state from its state item. Sort the outbox and tombstones oldest first."""
     removed = item.get(key.TOMBSTONES, {})
     tombstones = [(instance_id, _TOMBSTONE.decode(raw)) for instance_id, raw in removed.items()]
-    # Tombstones with the same time are ordered by instance ID.
+    # Each pair is (instance ID, tombstone). Sort by time, and then by instance ID.
     tombstones.sort(key=lambda pair: (pair[1].received_at_ms, pair[0]))
     queued = item.get(OUTBOX, {})
     outbox = [_decode_outbox_entry(cluster_id, int(version), queued[version]) for version in queued]
@@ -287,7 +290,11 @@ def _decode_node(instance_id: str, item: Mapping[str, Any]) -> Node:
 
 
 def _decode_report(record: Mapping[str, Any]) -> LastReport:
-    """Build a report from its record, in which each resource is spread over three maps."""
+    """Build a report from its record.
+
+    The fields of each resource are spread over three maps in the record: `RESOURCE_STATES`,
+    `RESOURCE_DETAILS` and `REASON_CODES`.
+    """
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
     resources = {}
@@ -299,6 +306,7 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
 
 def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any]) -> HistoryEntry:
     """Build a history entry from the record that `encode_outbox_entry` returned."""
+    # "s" is the message, and "u" is the ID of the decision rule that caused the entry.
     message = strip_rule_prefix(record["s"], rule=record.get("u", ""))
     return _HISTORY_ENTRY.decode(record, cluster_id=cluster_id, version=version, message=message)
 
@@ -314,10 +322,12 @@ def strip_rule_prefix(message: str, rule: str) -> str:
 def diff_states(before: ClusterState, after: ClusterState) -> Changes:
     """Return the changes that turn the state item of `before` into the state item of `after`.
 
-    The result excludes the version and the outbox, which the caller updates. It also never sets a
-    report, a challenge or an EC2 event, because those change without a new version and `after` may
-    have outdated copies. Removing a node does remove all three, even if they were stored after
-    `before` was read.
+    The result excludes the version and the outbox, because the caller updates both.
+
+    The result also never sets a report, a challenge or an EC2 event. Other writers store those
+    without incrementing the version, so the copies in `after` might be outdated and would overwrite
+    newer data. However, if a node was removed, the result deletes the node's report, challenge and
+    EC2 event, even if they were stored after `before` was read.
     """
     old, new = _encode_versioned_attributes(before), _encode_versioned_attributes(after)
     changes = {path: new.get(path) for path in old | new if old.get(path) != new.get(path)}
@@ -328,7 +338,8 @@ def diff_states(before: ClusterState, after: ClusterState) -> Changes:
 def _encode_versioned_attributes(state: ClusterState) -> Changes:
     """Return the attributes that `diff_states` compares, by document path.
 
-    These attributes change only together with the version, so each can be overwritten as a whole.
+    Every change to these attributes increments the version. A write that checks the version can
+    therefore overwrite each attribute as a whole without losing another writer's change.
     """
     attributes = _CLUSTER.encode(state) | {key.TOMBSTONES: _encode_tombstones(state.tombstones)}
     del attributes[key.VERSION]
@@ -343,6 +354,7 @@ def encode_addresses(addresses: Iterable[Address]) -> Changes:
 
 def encode_outbox_entry(entry: HistoryEntry) -> dict[str, Any]:
     """Return the record that stores a history entry in the outbox."""
+    # "s" is the message, which is stored with the rule ID as its prefix.
     return {**_HISTORY_ENTRY.encode(entry), "s": entry.prefixed_message}
 
 
@@ -368,6 +380,7 @@ def _encode_details(status: ResourceState) -> list[Any]:
     The order must match the fields of `ResourceState`, because the list is decoded by position.
     """
     values = [status.could_run, status.next_node, status.reason, status.claim, status.group]
+    # None and "" are the default values of these fields.
     while values and values[-1] in (None, ""):
         values.pop()
     return values

@@ -9,12 +9,14 @@ This module writes the following items (partition key / sort key):
   events name only the instance.
 
 Each change to the state item is a single conditional call. Never use transactions on the state
-item, because they would conflict with the frequent writes of reports during a failover.
+item. During a failover, nodes send reports frequently, and a transaction would conflict with the
+writes that store those reports.
 
 Terms:
 
-- The *version* is a counter in the state item. Every change increments it, except for storing a
-  report or an EC2 event and removing outbox entries.
+- A *report* is the status message that the agent on each node sends periodically.
+- The *version* is a counter in the state item. Every change increments it, with three exceptions:
+  storing a report, storing an EC2 event, and removing outbox entries.
 - A *grant* assigns a floating IP to a node and increments the IP's *term*. The *move* is the EC2
   call that then points the IP to that node.
 - A *failover request* is an operator's request to move an IP to a given node.
@@ -56,7 +58,7 @@ if TYPE_CHECKING:
 HISTORY_RETENTION_DAYS = 90
 """How long a history entry is kept before DynamoDB's time to live (TTL) deletes it."""
 MEMBER_SORT_KEY = "member"
-"""The sort key of the item that empty_maps an instance to its cluster."""
+"""The sort key of the item that maps an instance to its cluster."""
 
 Item = Mapping[str, Any]
 """An item with plain Python values instead of DynamoDB's typed attributes."""
@@ -82,10 +84,10 @@ class UpdateResult(NamedTuple):
     """The result of an UpdateItem call.
 
     Attributes:
-        item: The item after the call, also if the condition failed. Empty if there is no item.
+        item: The item after the call, even if the condition failed. Empty if there is no item.
         is_applied: Whether the update was applied, by this attempt or by an earlier one.
         was_retried: Whether the condition failed on one of botocore's automatic retries. In that
-            case, an earlier attempt may have been applied.
+            case, an earlier attempt might have been applied.
     """
 
     item: Item
@@ -98,7 +100,7 @@ _INCREMENT_VERSION: Changes = {(key.VERSION,): Expression("{} + {}", (key.VERSIO
 
 
 class Table:
-    """The base class of the stores, which reads and writes items with plain Python values.
+    """Reads and writes items with plain Python values. This is the base class of the stores.
 
     Every method raises `StoreError` if the call to DynamoDB fails.
     """
@@ -116,7 +118,7 @@ class Table:
         return decode_item(response.get("Item", {}))
 
     def _put_item(self, item: Item) -> Item:
-        """Write an item unconditionally, and return the previous item, or an empty item."""
+        """Write an item unconditionally, and return the previous item (empty if none existed)."""
         with translate_errors():
             response = self._client.put_item(
                 TableName=self._table, Item=encode_item(item), ReturnValues="ALL_OLD"
@@ -143,7 +145,8 @@ class Table:
 
         If a response is lost, botocore sends the request again. The conditions can then fail
         because the first attempt has already changed the item. To detect that case, `is_own_write`
-        is called with the current item. If it returns True, the update counts as applied.
+        is called with the current item. If that function returns True, the update counts as
+        applied.
         """
         with translate_errors():
             try:
@@ -187,7 +190,8 @@ class DynamoDbStore(Table):
             entry: A history entry to add to the outbox in the same write.
 
         Returns:
-            `Committed` with the stored state, or `Conflict` if the version or a report has changed.
+            `Committed` with the stored state, or `Conflict` if the version or a report in
+            `read_set` has changed.
         """
         cluster_id = before.cluster_id
         version = before.version + 1
@@ -200,8 +204,9 @@ class DynamoDbStore(Table):
         state_changes = codec.diff_states(before, after)
         flushed = [queued.version for queued in before.outbox if queued not in after.outbox]
         changes = state_changes | _build_outbox_removals(flushed) | {(key.VERSION,): version}
-        # The signature is the set of values by which a retry recognizes this write. It is the
-        # history entry if there is one, and otherwise the new version.
+        # If botocore retries this write, `is_own_write` searches the item for the signature to
+        # detect whether the first attempt succeeded. The signature is the history entry, or the new
+        # version if this write has no entry.
         signature: Changes = {(key.VERSION,): version}
         if entry:
             if entry.version != version:
@@ -214,11 +219,14 @@ class DynamoDbStore(Table):
 
         def is_own_write(item: Item) -> bool:
             """Return True if the item shows that an earlier attempt of this write succeeded."""
-            # A new table ID is random, so no other writer can have stored the same ID.
+            # This write replaces `table_id`. The new ID is random, so if the item has that ID, only
+            # this write can have stored it.
             if after.table_id != before.table_id:
                 return _has_values(item, {(key.TABLE_ID,): after.table_id})
-            # The caller acts on a committed write, so the changed attributes must not have been
-            # overwritten since. If this write changes no attribute, the whole state must match.
+            # After a successful write, the caller acts on the change, for example by moving an IP.
+            # That would be wrong if another writer has since overwritten the change, so every
+            # changed attribute must still have its new value. If this write changes no attribute,
+            # the whole state must match.
             mismatches = codec.diff_states(codec.decode_state(cluster_id, item), after)
             is_in_effect = (
                 mismatches.keys().isdisjoint(state_changes) if state_changes else not mismatches
@@ -230,7 +238,8 @@ class DynamoDbStore(Table):
         )
         if is_applied:
             return Committed(codec.decode_state(cluster_id, item))
-        # If other writes have followed, they may have overwritten a successful first attempt.
+        # A stored version above `version` means that later writes have followed. If this write was
+        # retried, those writes might have hidden a first attempt that succeeded.
         return Conflict(may_have_committed=was_retried and item.get(key.VERSION, 0) > version)
 
     def confirm_move(
@@ -248,7 +257,8 @@ class DynamoDbStore(Table):
         """
         path = (key.ADDRESSES, address.resource)
         granted = state.addresses[address.resource]
-        # The short keys must match the format of an address in the `codec` module.
+        # The short keys must match `codec._ADDRESS`. A missing ID is stored as "", because None
+        # would remove the attribute.
         fields: Changes = {
             (*path, key.TERM): address.term,
             (*path, key.PHASE): address.phase.value,
@@ -259,8 +269,9 @@ class DynamoDbStore(Table):
         }
         if granted.throttled:
             fields[*path, "tu"] = address.throttled
-        # A move is identified by its term, its start time and its deadline. An invocation that
-        # takes over an unfinished move sets a new deadline.
+        # A move is identified by its term, its start time ("ch") and its deadline ("d"). If another
+        # Lambda invocation has taken over the unfinished move, that invocation has set a new
+        # deadline, so these conditions fail.
         is_same_move = [
             _equals((*path, key.TERM), address.term),
             _equals((*path, key.PHASE), key.MOVING),
@@ -276,7 +287,7 @@ class DynamoDbStore(Table):
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
-        """Store a node's report, if the node is registered and has no report that is as new.
+        """Store a registered node's report, if the report is newer than the node's previous report.
 
         The write returns the cluster's state, so a routine report costs only this one call.
         `late_ms` is how long the report was in transit.
@@ -284,22 +295,23 @@ class DynamoDbStore(Table):
         instance_id = report.instance_id
         last_report = LastReport.from_report(report, received_at_ms, late_ms)
         record: Changes = {(key.REPORTS, instance_id): codec.encode_report(last_report)}
-        # A challenge keeps its original start time for as long as the node's reports continue it.
-        # Any other report ends the challenge.
+        # A report with `opens_challenge` starts a challenge, or keeps the start time of a challenge
+        # that is already open. Any other report ends the challenge (None removes the attribute).
         challenge_path = (codec.CHALLENGES, instance_id)
         start_time = Expression("if_not_exists({}, {})", challenge_path, received_at_ms)
         changes = record | {challenge_path: start_time if report.opens_challenge else None}
         is_newer = [_newer_report_condition(report, name) for name in (key.REPORTS, key.TOMBSTONES)]
         conditions = [_exists(key.NODES, instance_id), *is_newer]
-        # The record includes the time of receipt, so a second delivery of the same report is not
-        # mistaken for a retry of this write.
+        # If the item already contains `record`, an earlier attempt of this write stored it. Another
+        # delivery of the same report does not match, because its time of receipt differs.
         item, is_applied, _ = self._update_item(
             report.cluster_id, changes, conditions, lambda item: _has_values(item, record)
         )
         if is_applied:
             return Committed(codec.decode_state(report.cluster_id, item))
-        last_stored = _get_nested(item, key.REPORTS, instance_id)
-        latest = last_stored or _get_nested(item, key.TOMBSTONES, instance_id)
+        # A condition failed, so either the node is not registered or the report is not newer.
+        stored_report = _get_nested(item, key.REPORTS, instance_id)
+        latest = stored_report or _get_nested(item, key.TOMBSTONES, instance_id)
         if latest is None or _get_nested(item, key.NODES, instance_id) is None:
             return Unregistered()
         return StaleReport(latest[key.INCARNATION], latest[key.SEQ])
@@ -309,16 +321,19 @@ class DynamoDbStore(Table):
     ) -> ClusterState | None:
         """Store an EC2 instance state change, such as "stopping", unless a newer one is stored.
 
-        This takes two reads and a write, which is acceptable because such events are rare.
+        `state` is the instance's EC2 state, not the cluster's state. This method makes two reads
+        and a write, which is acceptable because such events are rare.
 
         Returns:
             The current state of the instance's cluster, or None if the instance is not registered.
         """
         member_item = self._get_item(key.instance_partition_key(instance_id), MEMBER_SORT_KEY)
+        # "c" is the ID of the instance's cluster.
         before = self.read(member_item["c"]) if member_item else None
         node = before.nodes.get(instance_id) if before else None
         if before is None or node is None:
             return None
+        # The event applies only to the agent's current incarnation (0 if the node has no report).
         event = InstanceStateEvent(state, at_ms, node.report.incarnation if node.report else 0)
         path = (codec.INSTANCE_EVENTS, instance_id)
         # `t` is the stored event's time and `s` is its state. Event times are whole seconds, so
@@ -335,23 +350,27 @@ class DynamoDbStore(Table):
         """Add a node to a cluster or update the node, and create the state item if necessary.
 
         `addresses` are stored only if the cluster has no floating IPs yet, so that existing grants
-        are never overwritten. Each of the up to four writes is safe to repeat.
+        are never overwritten. This method makes up to four writes, and each is safe to repeat.
 
         Returns:
-            The ID of the cluster in which the instance was last registered, or None.
+            The ID of the cluster in which the instance was last registered, or None if this is the
+            instance's first registration.
         """
         member_key = {"pk": key.instance_partition_key(node.instance_id), "sk": MEMBER_SORT_KEY}
+        # "c" is the ID of the instance's cluster.
         previous_cluster = self._put_item({**member_key, "c": cluster_id}).get("c")
         state_key = {"pk": key.cluster_partition_key(cluster_id), "sk": key.STATE_SORT_KEY}
         empty_maps: Item = {name: {} for name in (*codec.NODE_MAPS, key.ADDRESSES)}
-        # The random ID lets nodes detect that the item was recreated and its terms have restarted.
+        # If the state item is deleted and recreated, the terms of its IPs restart. Each new item
+        # gets a random ID, so that nodes can distinguish such a restart from outdated data.
         table_id = secrets.token_hex(4)
         self._put_if_absent({**state_key, **empty_maps, key.VERSION: 0, key.TABLE_ID: table_id})
 
         add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.encode(node)}
         add_all = add_node | codec.encode_addresses(addresses)
         has_no_addresses = [_exists("pk"), Expression("size({}) = {}", (key.ADDRESSES,), 0)]
-        # If the cluster already has floating IPs, or none were given, store only the node.
+        # Try to store the node together with the floating IPs. If no IPs were given, or the cluster
+        # already has IPs, store only the node.
         if not (addresses and self._update_item(cluster_id, add_all, has_no_addresses).is_applied):
             self._update_item(cluster_id, add_node, [_exists("pk")])
         return previous_cluster if isinstance(previous_cluster, str) else None
@@ -368,7 +387,8 @@ class DynamoDbStore(Table):
             "facts": entry.facts.to_json(),
             "message": entry.prefixed_message,
             "evidence": entry.evidence,
-            "ttl": entry.at_ms // 1000 + HISTORY_RETENTION_DAYS * 86_400,
+            # The expiration time, in seconds since the epoch.
+            "ttl": (entry.at_ms // 1000) + (HISTORY_RETENTION_DAYS * 86_400),
         }
         self._put_if_absent(item)
 
@@ -377,6 +397,7 @@ class DynamoDbStore(Table):
 
         The state's version is not incremented, because no decision depends on the outbox.
         """
+        # "M" is DynamoDB's type code for a map.
         has_outbox = Expression("attribute_type({}, {})", (codec.OUTBOX,), "M")
         self._update_item(cluster_id, _build_outbox_removals(flushed), [has_outbox])
 
@@ -393,6 +414,7 @@ def _newer_report_condition(report: NodeReport, map_key: str) -> Expression:
     then by sequence number. The condition also holds if the node has no record in the map.
     """
     path = (map_key, report.instance_id)
+    # {1} and {3} are the stored incarnation and seq. {2} and {4} are those of the new report.
     template = "(attribute_not_exists({0}) OR {1} < {2} OR ({1} = {2} AND {3} < {4}))"
     incarnation, seq = (*path, key.INCARNATION), (*path, key.SEQ)
     return Expression(template, path, incarnation, report.incarnation, seq, report.seq)

@@ -92,9 +92,10 @@ class Providers(dict[str, AddressProvider]):
     """The providers that are enabled in this stack, keyed by `Address.kind`."""
 
     def __missing__(self, kind: str) -> AddressProvider:
-        """Raise `Ec2Error` instead of `KeyError`, so that the caller reports a failed move.
+        """Raise `Ec2Error` instead of `KeyError` if the provider for `kind` is not enabled.
 
         A cluster's stored state can still contain an overlay IP after overlay IPs were disabled.
+        The caller handles an `Ec2Error` by reporting a failed move, instead of crashing.
         """
         message = "the address is an overlay IP, but EnableOverlayIps is not true in this stack"
         raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
@@ -104,10 +105,11 @@ class ElasticIpProvider:
     """The `AddressProvider` for Elastic IPs. A move takes at most `config.EC2_CALL_MS`.
 
     If an instance has only one network interface, AssociateAddress accepts either the instance ID
-    or the interface ID as its target. IAM checks the tags of the resource that the call names.
-    A call by instance ID therefore works if the interface is untagged, and a call by interface ID
-    works if the instance has lost its tag. AWS guarantees neither behavior, so this class tries
-    the other ID when EC2 denies a call.
+    or the interface ID as its target. The arbiter's IAM policy allows the call only for a target
+    that has a cluster tag, and IAM checks only the target that the call names. A call by instance
+    ID therefore works even if the interface is untagged, and a call by interface ID works even if
+    the instance has lost its tag. AWS guarantees neither behavior, so if EC2 denies a call with one
+    ID, this class tries the other ID.
     """
 
     def __init__(self, client: EC2Client, stack: str = "") -> None:
@@ -141,13 +143,15 @@ class ElasticIpProvider:
         denials: list[Ec2Error] = []
         for target_id in self._order_targets(interface_id, instance_id):
             if denials and time.monotonic() > retry_deadline:
-                # There is no time for a second call. Report a denial only if EC2 has denied the
-                # second ID before, because otherwise a later attempt with that ID may succeed.
+                # EC2 denied the first ID, and no time is left to try the second ID. If EC2 has
+                # denied the second ID before, report the denial. Otherwise, a later attempt with
+                # the second ID might succeed, so report only that time ran out.
                 if target_id in self._denied_at:
                     break
                 message = f"no time is left to retry with {target_id} after {denials[0]}"
                 raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
             try:
+                # The call with the second ID takes the place of a retry, so it is made only once.
                 response = send(target_id, call_once if denials else call_with_retry)
             except Ec2Error as error:
                 if not error.is_denial:
@@ -157,15 +161,17 @@ class ElasticIpProvider:
                 continue
             self._denied_at.pop(target_id, None)
             return str(response["AssociationId"])
-        # Prefer any error over UnauthorizedOperation, which may only mean that one ID is untagged.
+        # UnauthorizedOperation might mean just that one of the two targets is untagged, so any
+        # other error is more informative and is raised instead. (False sorts before True.)
         raise min(denials, key=lambda error: error.code == UNAUTHORIZED)
 
     def dry_run(
         self, allocation_id: str, interface_id: str, private_ip: str, instance_id: str = ""
     ) -> str | None:
-        """Return the error code with which EC2 would refuse `associate`, or None on success.
+        """Return the error code with which EC2 would refuse `associate`.
 
-        Like `associate`, this method tries the other target ID if EC2 refuses the first.
+        Return None if EC2 would accept the call. Like `associate`, this method tries the other
+        target ID if EC2 refuses the first.
         """
         send = partial(self._send_associate, allocation_id, private_ip, AllowReassociation=True)
         codes = []
@@ -176,7 +182,8 @@ class ElasticIpProvider:
             if code == UNAUTHORIZED:
                 self._denied_at[target_id] = time.monotonic()
             codes.append(code)
-        # Prefer any code over UnauthorizedOperation, which may only mean that one ID is untagged.
+        # UnauthorizedOperation might mean just that one of the two targets is untagged, so any
+        # other code is more informative and is returned instead. (False sorts before True.)
         return min(codes, key=lambda code: code == UNAUTHORIZED)
 
     def disassociate(self, association_id: str) -> None:
@@ -194,7 +201,7 @@ class ElasticIpProvider:
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """Wait `after_ms`, then return the Elastic IP's association, or None if it has none.
 
-        The result may not reflect a recent move, because EC2 is eventually consistent.
+        The result might not reflect a recent move, because EC2 is eventually consistent.
         """
         time.sleep(after_ms / 1000)
         response = call_with_retry(self._client.describe_addresses, AllocationIds=[allocation_id])
@@ -223,8 +230,13 @@ class ElasticIpProvider:
         return []
 
     def _order_targets(self, interface_id: str, instance_id: str) -> list[str]:
-        """Return the IDs to try: the instance ID first, unless EC2 denied it more recently."""
+        """Return the target IDs in the order in which to try them, omitting an empty ID.
+
+        The ID that EC2 denied most recently comes last. If EC2 has denied neither ID, the instance
+        ID comes first.
+        """
         target_ids = filter(None, (instance_id, interface_id))
+        # An ID without a recorded denial gets the time 0.0, so it sorts first.
         return sorted(target_ids, key=lambda target_id: self._denied_at.get(target_id, 0.0))
 
     def _send_associate(
@@ -248,8 +260,8 @@ class ElasticIpProvider:
 class Ec2:
     """Looks up the instances and floating IPs of clusters. Implements `Inventory` and `Ec2Reader`.
 
-    This class does not retry failed Describe calls, because the next node report or the next
-    scheduled check repeats them.
+    This class does not retry a failed Describe call. The callers run whenever a node sends its
+    periodic status report or a scheduled check starts, so they soon repeat the call anyway.
 
     Attributes:
         providers: The provider of each kind of floating IP that the stack supports.
@@ -290,7 +302,7 @@ class Ec2:
         """Return the floating IPs of all kinds that are tagged for the cluster.
 
         Raises:
-            Ec2Error: No IP was found and a provider failed, so the cluster may still have IPs.
+            Ec2Error: No IP was found and a provider failed, so the cluster might still have IPs.
         """
         scan = self.scan_tags(cluster_id)
         if not scan.clusters and scan.describe_errors:
@@ -334,8 +346,8 @@ class Ec2:
         """Return the interface IDs of the instances that appear to be in the cluster of `nodes`.
 
         Such an instance has the cluster's tag and the same IAM instance profile as one of `nodes`.
-        The tag alone is not trusted, because a user who may only edit tags could add the tag to
-        any instance. That user cannot change an instance's profile.
+        The tag alone is not trusted, because a user with permission to edit tags could add the tag
+        to any instance. That permission does not let the user change an instance's profile.
         """
         tag_filter = {"Name": f"tag:{TAG_CLUSTER}", "Values": [cluster_id]}
         instances = self._list_instances(Filters=[tag_filter])
@@ -343,11 +355,13 @@ class Ec2:
             instance["InstanceId"]: instance.get("IamInstanceProfile", {}).get("Arn")
             for instance in instances
         }
-        trusted = {profiles[node.instance_id] for node in nodes if node.instance_id in profiles}
+        trusted_profiles = {
+            profiles[node.instance_id] for node in nodes if node.instance_id in profiles
+        }
         return {
             interface["NetworkInterfaceId"]
             for instance in instances
-            if profiles[instance["InstanceId"]] in trusted
+            if profiles[instance["InstanceId"]] in trusted_profiles
             for interface in instance.get("NetworkInterfaces", [])
         }
 
@@ -374,7 +388,8 @@ def build_ec2(
     """
     adapter = Ec2(ec2, settings.stack_name)
     if settings.moves_routes:
-        # Few stacks use overlay IPs, and every import delays the function's cold start.
+        # Every import delays the Lambda function's cold start. Few stacks use overlay IPs, so
+        # `routes` is imported only here.
         from eip_arbiter.aws import routes  # noqa: PLC0415
 
         create_client = for_routes or routes.build_client_factory(settings.routes_role)
@@ -425,6 +440,7 @@ def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> Address:
         ip=_get_public_ip(elastic_ip),
         private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
         require_address=read_boolean(tags, TAG_REQUIRE_ADDRESS),
+        # If the IP has no stack tag, the advice is the command that adds the tag.
         stack_tag_advice="" if TAG_STACK in tags else f"{command} Key={TAG_STACK},Value={stack}",
         tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
         association_id=elastic_ip.get("AssociationId") or None,
@@ -444,7 +460,10 @@ def _parse_association(elastic_ip: AddressTypeDef) -> Association | None:
 
 
 def _get_public_ip(description: Mapping[str, Any]) -> str:
-    """Return the public IP of an EC2 address or association (in Wavelength, the carrier IP)."""
+    """Return the public IP in EC2's description of an address or an association.
+
+    In an AWS Wavelength Zone, EC2 returns a carrier IP instead of a public IP.
+    """
     return str(description.get("PublicIp") or description.get("CarrierIp", ""))
 
 
@@ -455,8 +474,8 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
     """
     tags = tags_to_dict(instance.get("Tags", []))
     interfaces = instance.get("NetworkInterfaces", [])
-    # Check the state too, because AWS does not guarantee that a terminated instance is listed
-    # without its interfaces.
+    # A terminated instance normally has no interfaces. AWS does not guarantee that, so the
+    # instance's state is checked too.
     if not interfaces or instance.get("State", {}).get("Name") == "terminated":
         return None
     selected = _select_interface(interfaces, tags.get(TAG_INTERFACE))
@@ -467,6 +486,7 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         private_ips=_list_private_ips(selected),
         priority=read_integer(tags, TAG_PRIORITY),
         nofailover=read_boolean(tags, TAG_NOFAILOVER),
+        # If EC2 omits the field, the source/destination check counts as on.
         source_dest_check_off=selected.get("SourceDestCheck") is False,
         has_multiple_interfaces=len(interfaces) > 1,
         tag_errors=validate_instance_tags(tags, interface_ids, selected["NetworkInterfaceId"]),
@@ -474,7 +494,8 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
             private_ip["PrivateIpAddress"]: _get_public_ip(private_ip["Association"])
             for interface in interfaces
             for private_ip in interface.get("PrivateIpAddresses", [])
-            # Skip auto-assigned public IPs, which EC2 itself assigns and releases.
+            # Keep only private IPs that have an Elastic IP. A public IP that EC2 assigned
+            # automatically has `_AWS_OWNER_ID`, and the default also excludes "no public IP".
             if private_ip.get("Association", {}).get("IpOwnerId", _AWS_OWNER_ID) != _AWS_OWNER_ID
         },
     )
@@ -483,7 +504,8 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
 def _list_private_ips(interface: InstanceNetworkInterfaceTypeDef) -> tuple[str, ...]:
     """Return the interface's primary private IP, followed by the others in numeric order.
 
-    EC2 lists the IPs in no particular order, but `TAG_PRIVATE_IP_INDEX` needs a stable order.
+    EC2 lists the IPs in no particular order. The tag `TAG_PRIVATE_IP_INDEX` selects an IP by its
+    position in the result, so the order must be stable.
     """
     private_ips = {entry["PrivateIpAddress"] for entry in interface.get("PrivateIpAddresses", [])}
     primary = interface.get("PrivateIpAddress")

@@ -1,7 +1,7 @@
 """Reads clusters in batches from DynamoDB, and stores the results of their health checks.
 
 The operator API, the dashboard and the reconciler use this module. The *reconciler* is the function
-that checks the *fleet*, that is, all clusters of the stack, once a minute.
+that checks the *fleet* once a minute. The fleet consists of all clusters of the stack.
 
 In addition to each cluster's state and history (see the `dynamodb` module), this module uses the
 following items of the same table (partition key / sort key):
@@ -45,10 +45,11 @@ SILENCE_PREFIX = "silence "
 MAX_IDS_PER_ITEM = 4_000
 """How many cluster IDs one item holds. An ID has up to 64 characters, and an item up to 400 KB."""
 MAX_PROBE_LAG_MS = 180_000
-"""How far a port's probe result may lag behind the newest result for the same IP. The probe tests
-all its targets once a minute, so a port that lags by three minutes is no longer a target."""
+"""A port's probe result is ignored if it is this much older than the newest result for the same IP.
+The probe tests all its targets once a minute, so it must have stopped testing such a port."""
 CLUSTERS_PER_READ = 50
-"""How many clusters one BatchGetItem reads. The call takes 100 keys, and each cluster needs two."""
+"""How many clusters one BatchGetItem reads. The call accepts up to 100 keys, and each cluster
+needs two keys."""
 SORT_KEYS = (key.STATE_SORT_KEY, key.CHECK_SORT_KEY)
 """The sort keys of the two items that are read for each cluster."""
 MAX_READ_ATTEMPTS = 3
@@ -63,7 +64,7 @@ T = TypeVar("T")
 # The keys are listed explicitly so that renaming a Python field does not change the stored format.
 # `eip-agent doctor` on the nodes also reads the keys that are marked `always`.
 #
-# After a rollback, the document may have been written by a newer release. The decoder therefore
+# After a rollback, the document might have been written by a newer release. The decoder therefore
 # ignores unknown keys and skips entries that it cannot interpret. Skipping is safe because the next
 # check finds every current problem again. At worst, an alert is sent a second time.
 
@@ -115,6 +116,7 @@ _ALERT_STATE = Codec(
     AlertState,
     problem=Key("problem", _PROBLEM.decode, _PROBLEM.encode, always=True),
     count="count",
+    # The severity is "" if no alert is open.
     notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
     notified_at_ms="notified_at_ms",
     cleared_at_ms=Key("cleared_at_ms", always=True),
@@ -154,7 +156,9 @@ def decode_check_result(document: str, silences: Mapping[str, int]) -> CheckResu
 class DynamoDbFleetStore(Table):
     """Reads many clusters at a time, and stores the reconciler's results and the silences.
 
-    Each attribute has a single writer, the reconciler or an operator, so no write is conditional.
+    The writes are unconditional. The check's result and each silence are separate attributes, so
+    storing a result never overwrites a silence that an operator sets at the same time.
+
     All methods except `read_clusters` raise `StoreError` if a call to DynamoDB fails.
     """
 
@@ -196,7 +200,8 @@ class DynamoDbFleetStore(Table):
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Set or remove some of a cluster's silences.
 
-        `until_ms` maps a problem's key to the time when its silence ends. 0 removes the silence.
+        `until_ms` maps a problem's key to the time when its silence ends. A time of 0 removes the
+        silence.
         """
         attributes = {f"{SILENCE_PREFIX}{problem}": end_ms for problem, end_ms in until_ms.items()}
         self._update_check_item(cluster_id, attributes)
@@ -207,7 +212,10 @@ class DynamoDbFleetStore(Table):
         self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
     def record_run(self, at_ms: int) -> int:
-        """Store the time of this reconciler run, and return the time of the previous run, or 0."""
+        """Store the time of this reconciler run, and return the time of the previous run.
+
+        Return 0 if this is the first run.
+        """
         return int(self._put_item({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
@@ -215,15 +223,17 @@ class DynamoDbFleetStore(Table):
 
         If the probe tests several ports of an IP, a failure on any port counts as a failure of the
         IP. Ports that the probe has stopped testing are ignored. Malformed data is treated as
-        missing, because it must not make the reconciler or the dashboard fail.
+        missing, so that a faulty probe cannot make the reconciler or the dashboard fail.
         """
         try:
+            # "outside" / "words" is the key of the item that the probe writes.
             item = self._get_item("outside", "words")
-        except ValueError:
+        except ValueError:  # The item has a value that cannot be decoded.
             return {}
         results_by_ip: dict[str, list[ProbeResult]] = {}
         for attribute in item:
-            # Attributes are named "<ip>:<port> <field>". Every target has the field "looked".
+            # Attributes are named "<ip>:<port> <field>". Every target has the field "looked" (the
+            # time of its last test), so that field is used to find each target exactly once.
             target, _, field = attribute.rpartition(" ")
             if field == "looked" and (result := _decode_probe_result(item, target)):
                 results_by_ip.setdefault(target.rpartition(":")[0], []).append(result)
@@ -231,14 +241,15 @@ class DynamoDbFleetStore(Table):
         for public_ip, results in results_by_ip.items():
             newest_ms = max(result.at_ms for result in results)
             current = [result for result in results if newest_ms - result.at_ms < MAX_PROBE_LAG_MS]
+            # Choose a failed result if there is any. (True sorts after False.)
             worst_by_ip[public_ip] = max(current, key=lambda result: bool(result.error))
         return worst_by_ip
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """Yield the state and last check of each cluster, in the order of `cluster_ids`.
 
-        Each batch of clusters is read only when the caller reaches it. If a cluster cannot be read,
-        its record contains the error.
+        The clusters are read in batches, and a batch is read only when the iteration reaches it.
+        If a cluster cannot be read, its record contains the error.
         """
         for start in range(0, len(cluster_ids), CLUSTERS_PER_READ):
             yield from self._read_batch(cluster_ids[start : start + CLUSTERS_PER_READ])
@@ -246,17 +257,17 @@ class DynamoDbFleetStore(Table):
     def _read_batch(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """Read up to `CLUSTERS_PER_READ` clusters with a strongly consistent BatchGetItem.
 
-        Keys that DynamoDB returns as unprocessed are requested again after a backoff. A cluster
-        that still has an unread item at the end yields a record with an error.
+        Keys that DynamoDB returns as unprocessed are requested again after a backoff. If one of a
+        cluster's items is still unread after the last attempt, the cluster's record has an error.
         """
         # The items that have been read, by partition key and then by sort key.
         items: dict[str, Any] = {key.cluster_partition_key(name): {} for name in cluster_ids}
         pending: Any = [{"pk": {"S": pk}, "sk": {"S": sk}} for pk in items for sk in SORT_KEYS]
-        # This reason applies to any keys that remain pending, unless a call fails.
+        # The error message for clusters that remain unread. A failed call replaces this message.
         reason = f"DynamoDB throttled all {MAX_READ_ATTEMPTS} read attempts"
         for attempt in range(MAX_READ_ATTEMPTS):
-            if attempt:
-                time.sleep(BACKOFF_BASE_SECONDS * 2**attempt)
+            if attempt:  # Wait before every attempt except the first.
+                time.sleep(BACKOFF_BASE_SECONDS * (2**attempt))
             request: Any = {self._table: {"Keys": pending, "ConsistentRead": True}}
             try:
                 with translate_errors():
@@ -292,7 +303,8 @@ class DynamoDbFleetStore(Table):
                 },
                 ScanIndexForward=False,
                 Limit=limit,
-                # The outcome of an operator's failover request is read right after it is written.
+                # After requesting a failover, an operator reads the outcome from the history
+                # immediately. An eventually consistent read could miss that new entry.
                 ConsistentRead=True,
             )
         return tuple(_decode_history(cluster_id, decode_item(item)) for item in response["Items"])
@@ -325,8 +337,11 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
 def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | None:
     """Return the probe's result for one "<ip>:<port>" target, or None if the result is malformed.
 
-    The probe stores these fields for each target: "looked" is the time of the last test, "details"
-    is the error if that test failed, and "up" or "down" is the time when that status began.
+    The probe stores these fields for each target:
+
+    - "looked": The time of the last test.
+    - "details": The error, if the last test failed.
+    - "up" or "down": The time since which the target has been reachable or unreachable.
     """
     error = item.get(f"{target} details", "")
     at_ms = item[f"{target} looked"]
@@ -337,7 +352,7 @@ def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | 
 
 def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """Build a history entry from an item that `DynamoDbStore.append_history` wrote."""
-    # A newer release may append fields to the sort key.
+    # A newer release might append fields to the sort key. Such fields are ignored.
     _prefix, at_ms, version, resource, term, kind, *_unknown_fields = item["sk"].split("#")
     rule = item.get("rule", "")
     return HistoryEntry(

@@ -1,8 +1,11 @@
 """Sends notifications as events to the stack's EventBridge bus and as emails via its SNS topic.
 
-A notification announces a move of a floating IP, a problem that has opened or resolved, or a
-heartbeat. The functions format and publish the emails themselves, because an EventBridge rule with
-an input template cannot set a subject and produces only a single quoted line.
+A notification announces that a floating IP has moved, or that a problem has opened or resolved.
+A *heartbeat* is a periodic notification that only shows that the arbiter is running.
+
+This module formats the emails and publishes them to SNS directly. An EventBridge rule could forward
+the events to SNS instead, but such an email would have no custom subject, and its body would be a
+single quoted line.
 
 A notification that cannot be sent is counted and logged in full, so that it is not lost silently.
 """
@@ -48,7 +51,11 @@ class AwsNotifier:
 
     @cached_property
     def sns(self) -> Any:
-        """Return the SNS client. It is created on first use, so that it never delays a move."""
+        """Return the SNS client.
+
+        Creating a client takes time. The client is therefore created for the first email instead of
+        at startup, where it could delay the move of a floating IP.
+        """
         return boto3.client("sns", config=EVENTS_CONFIG)
 
     def enqueue(self, notification: Notification) -> None:
@@ -61,7 +68,7 @@ class AwsNotifier:
         A failed email does not affect the result. Failed notifications are not queued again.
         """
         notifications, self._queue = self._queue, []
-        # The results are collected first, so that a failure does not skip later notifications.
+        # With a generator, `all` would stop at the first failure and skip the later notifications.
         results = [self._send(notification) for notification in notifications]
         return all(results)
 
@@ -77,9 +84,11 @@ class AwsNotifier:
         detail = {"schema_version": SCHEMA_VERSION, **notification.detail}
         cluster_id = detail.get("cluster_id", "")
         if cluster_id:  # Only a heartbeat has no cluster.
-            # Nodes choose their own names, so text that looks like a link is made unclickable.
+            # The text can contain node names, which the nodes choose. A compromised node could use
+            # its name to put a link into an email, so any link is made unclickable.
             detail |= {field: defang_links(detail[field]) for field in ("message", "details")}
             history_command = build_command(cluster_id, {"action": "history"}, settings.cli_options)
+            # If the notification suggests no command, suggest viewing the cluster's history.
             detail.setdefault("command", history_command)
         entry: Any = {"Source": SOURCE, "DetailType": event_type, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
@@ -108,11 +117,11 @@ class AwsNotifier:
 
 
 def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings) -> str:
-    """Return the plain-text email body for an event with the given detail type and detail.
+    """Return the plain-text email body for an EventBridge event, given its type and its `detail`.
 
     The body has the message and its details, a command to run, and links to the dashboard and the
-    runbook. For a newly opened problem, it also has the command that silences the alert. Each
-    command is on its own line, so that it is easy to copy.
+    runbook. For a newly opened problem, the body also has the command that silences the alert.
+    Each command is on its own line, so that it is easy to copy.
     """
     summary = f"{detail['message']}\n{detail['details']}".rstrip()
     region, url = settings.region, settings.runbook_url

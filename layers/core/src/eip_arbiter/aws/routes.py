@@ -5,15 +5,15 @@ tables have a route from that address to the network interface of the cluster's 
 route's destination is a /32, a /128, or a prefix list of such addresses.
 
 Operators declare an overlay IP with a tag on each route table. The tag's key contains the
-destination. Its value contains the cluster ID, followed by the options that an Elastic IP would
-have as separate tags:
+destination. The tag's value contains the cluster ID, followed by any options. (For an Elastic IP,
+each option is a separate tag.) For example:
 
     eip-arbiter:route:10.99.0.10/32 = web resource=vip
 
 The arbiter changes only routes that are declared by such a tag. EC2 cannot change several tables in
-one call, so a move makes one call per table and is complete when all of them have succeeded.
+one call, so a move makes one call per table and is complete when all calls have succeeded.
 
-`RouteProvider` has the same interface as the provider for Elastic IPs, so it uses their terms:
+`RouteProvider` has the same interface as the provider for Elastic IPs, so it uses the same terms:
 an "allocation ID" is a serialized `RouteSet`, and an "association" is the target of the routes.
 """
 
@@ -63,12 +63,13 @@ ROUTE_KIND = "route"
 TAG_ROUTES = "eip-arbiter:routes"
 """The tag that permits the arbiter to change a table's routes. Its value is ignored.
 
-The IAM policy needs this fixed key, because it cannot match keys that contain a destination.
+The keys of the tags that declare overlay IPs vary with the destination. An IAM policy cannot match
+such keys, so the policy checks this fixed key instead.
 """
 ROUTE_TAG_PREFIX = "eip-arbiter:route:"
 """The start of the tag key that declares an overlay IP. The route's destination follows."""
 MAX_PARALLEL_CALLS = 50
-"""The most tables to change in parallel, which is the burst of calls that EC2 allows an account."""
+"""The most tables to change in parallel. EC2 allows an account a burst of this many calls."""
 MISSING_ROUTE_CODES = ("InvalidParameterValue", "InvalidRoute.NotFound")
 """The error codes of ReplaceRoute for a missing route. The first code also has other causes."""
 
@@ -79,7 +80,8 @@ _DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "Destin
 _STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
 """Short timeouts and no retries, so that a move does not wait for an unresponsive STS.
 
-A failed refresh is harmless, because botocore refreshes credentials long before they expire.
+botocore calls STS to refresh the credentials of an assumed role. It does so long before they
+expire, so the old credentials still work if a refresh fails.
 """
 _PROFILE_TEMPLATE = """\
 [profile routes]
@@ -88,7 +90,7 @@ role_session_name = eip-arbiter
 credential_source = Environment
 sts_regional_endpoints = regional
 """
-"""An AWS config file with a profile that assumes a role with the Lambda function's credentials."""
+"""An AWS config file. Its profile uses the Lambda function's credentials to assume a role."""
 
 Ec2ClientFactory = Callable[[Config], "EC2Client"]
 """A function that creates an EC2 client with the given botocore configuration."""
@@ -133,6 +135,7 @@ class RouteTag:
         if not _is_movable_destination(destination):
             errors.append("the destination must be a /32, a /128 or a prefix list")
         if unknown := [key for key in self.options if key not in _OPTION_KEYS]:
+            # Name the first unknown option, without the "eip-arbiter:" prefix that `parse` added.
             errors.append(f"the route tag has the unknown option {unknown[0].rpartition(':')[2]}")
         errors.append(validate_address_tags(self.options))
         return "; ".join(filter(None, errors))
@@ -167,7 +170,7 @@ class RouteSet:
     @property
     def destination_parameter(self) -> dict[str, str]:
         """Return the destination as a request parameter for ReplaceRoute or CreateRoute."""
-        if self.destination.startswith("pl-"):
+        if self.destination.startswith("pl-"):  # The ID of a prefix list.
             return {"DestinationPrefixListId": self.destination}
         if ":" in self.destination:
             return {"DestinationIpv6CidrBlock": self.destination}
@@ -205,14 +208,16 @@ class OverlayIp:
         """Convert the overlay IP to the `Address` record that the arbiter uses for any floating IP.
 
         Args:
-            prefix_list_error: Why the destination's prefix list is invalid, or "".
+            prefix_list_error: Why the destination's prefix list is invalid. It is "" if the list is
+                valid or the destination is not a prefix list.
             stack: The name of this CloudFormation stack, to compare with the tag's `stack` option.
         """
         tag = self.tags[0]
         association = _build_association(self.routes, self.tables)
         if all(_is_blackhole(table, self.routes) for table in self.tables):
-            # A route still names the interface of a terminated node. Ignore that interface,
-            # because otherwise the IP would appear to be in use outside the cluster.
+            # Every route has a stopped or deleted target, such as the interface of a terminated
+            # node. That interface might belong to no current node, so the IP would appear to be in
+            # use outside the cluster. Treat the IP as unassociated instead.
             association = None
         error = self.validate() or prefix_list_error or validate_stack_tag(tag.options, stack)
         advice = f"add stack={stack} to the route tag of each route table"
@@ -230,8 +235,9 @@ class OverlayIp:
         )
 
     def check_reachability(self, vpc_tables: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
-        """Return a message about which subnets can reach the IP, and True if nothing is wrong.
+        """Check which subnets can reach the IP, and return (message, is_ok).
 
+        The message describes the finding. `is_ok` is False if the finding is an error.
         `vpc_tables` are all route tables of the IP's VPC, including the untagged tables.
         """
         ip = self.routes.destination.partition("/")[0]
@@ -249,7 +255,8 @@ class OverlayIp:
             if table["RouteTableId"] not in tagged and _find_route(table, self.routes.destination)
         ):
             return f"the route to {ip} in {unmanaged} has no route tag and will not be moved", False
-        # This is not an error, because the operator may have excluded these subnets on purpose.
+        # Subnets that use an untagged table cannot reach the IP. That is not an error, because the
+        # operator might have excluded those subnets on purpose.
         if untagged := ", ".join(sorted(in_use - tagged)):
             return f"subnets that use {untagged} (not tagged for {ip}) cannot reach that IP", True
         return f"all subnets of the VPC can reach {ip}", True
@@ -275,10 +282,10 @@ class RouteProvider:
             read_client: The client that reads route tables during a move. It has the short timeouts
                 of `clients.EC2_ROUTE_READ_CONFIG`, so that a slow read barely delays the move.
             stack: The name of this CloudFormation stack.
-            monotonic: The clock. The simulation tests replace this argument and the next two to
-                run in virtual time.
-            sleep: A function that waits for a number of seconds.
-            new_pool: A function that creates an executor with a number of workers.
+            monotonic: A clock that returns seconds. The simulation tests replace `monotonic`,
+                `sleep` and `new_pool` to run in virtual time.
+            sleep: A function that waits for the given number of seconds.
+            new_pool: A function that creates an executor with the given number of workers.
         """
         self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
         self._client, self._read_client, self._stack = client, read_client, stack
@@ -301,11 +308,11 @@ class RouteProvider:
         sets `trust_describe`.
 
         Raises:
-            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. In
-                the last case, the message lists the failed tables, and the others have moved.
+            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. If
+                changes failed, the message lists their tables. All other tables have the new route.
         """
         routes = RouteSet.parse(allocation_id)
-        deadline = self._monotonic() + EC2_CALL_MS / 1000
+        deadline = self._monotonic() + (EC2_CALL_MS / 1000)
         try:
             outdated_ids = self._find_outdated_tables(routes, interface_id)
             table_ids = outdated_ids if trust_describe else routes.tables
@@ -313,8 +320,9 @@ class RouteProvider:
         except Ec2Error as error:
             if error.is_permanent:
                 raise Ec2Error(ROUTES_NOT_CHANGED, str(error), FailureKind.REJECTED) from error
-            # The tables could not be read, so their tags are unverified. Replacing a route again
-            # is harmless, but creating a route that is no longer declared is not.
+            # The read failed temporarily, so it is unknown whether the tables still declare the IP.
+            # Replace the route in every table, which is harmless. Do not create missing routes,
+            # because an operator might have removed a route and its tag on purpose.
             table_ids = routes.tables
             may_create = False
         if table_ids:
@@ -327,7 +335,7 @@ class RouteProvider:
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
         """Wait `after_ms`, then return the target of the IP's routes, or None if it has no routes.
 
-        The result may not reflect a recent move, because EC2 is eventually consistent.
+        The result might not reflect a recent move, because EC2 is eventually consistent.
         """
         self._sleep(after_ms / 1000)
         routes = RouteSet.parse(allocation_id)
@@ -337,8 +345,8 @@ class RouteProvider:
         """Make a ReplaceRoute dry run for each table in parallel.
 
         Returns:
-            "CODE (TABLE)" for the first table for which EC2 would refuse the change, or None if EC2
-            would accept all changes. A refusal is returned even if another dry run got no response.
+            None if EC2 would accept all changes. Otherwise, the first refusal in the form
+            "ERROR_CODE (TABLE_ID)". A refusal is returned even if another dry run got no response.
 
         Raises:
             Ec2Error: No dry run was refused, but at least one was throttled or got no response.
@@ -354,6 +362,7 @@ class RouteProvider:
             except Ec2Error as error:
                 inconclusive.append(error)
                 return None
+            # `code` is None if EC2 would accept the change.
             return code and f"{code} ({table_id})"
 
         with self._new_pool(min(len(routes.tables), MAX_PARALLEL_CALLS)) as pool:
@@ -376,7 +385,7 @@ class RouteProvider:
         return clusters
 
     def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
-        """Return a (message, is_ok) pair for each overlay IP about which subnets can reach it."""
+        """Check which subnets can reach each overlay IP. Return a (message, is_ok) pair per IP."""
         overlay_ips = self._list_overlay_ips(cluster_id)
         vpc_ids = {ip.tables[0]["VpcId"] for ip in overlay_ips}
         vpc_tables = {vpc: _describe_tables(self._client, "vpc-id", vpc) for vpc in vpc_ids}
@@ -443,8 +452,9 @@ class RouteProvider:
             Ec2Error: Too little time is left before `deadline`, or at least one update failed.
         """
         if not self._has_time_for_call(deadline):
-            # A stalled invocation must not change routes late, because another invocation may
-            # have taken over the move. The same check precedes the move of an Elastic IP.
+            # A call that starts now might end after the deadline. By then, another Lambda
+            # invocation might have taken over the move, and a late call could undo its changes.
+            # The move of an Elastic IP is preceded by the same check.
             message = "no time is left to change the routes after reading the route tables"
             raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
 
@@ -491,8 +501,8 @@ def build_client_factory(role_arn: str) -> Ec2ClientFactory:
     """
     if not role_arn:
         return lambda config: boto3.client("ec2", config=config)
-    # botocore assumes a role and refreshes its credentials automatically if the role is configured
-    # in a profile, and it reads profiles from a file.
+    # If a role is configured in a profile, botocore assumes the role and refreshes the credentials
+    # automatically. botocore reads profiles from a file, so the profile is written to a file first.
     path = Path(tempfile.gettempdir(), "eip-arbiter-routes.ini")
     path.write_text(_PROFILE_TEMPLATE.format(role_arn=role_arn))
     session = Session(profile="routes")
@@ -514,15 +524,18 @@ def _describe_tables(client: EC2Client, filter_name: str, *values: str) -> list[
 def _combine_errors(routes: RouteSet, errors: Mapping[str, Ec2Error]) -> Ec2Error:
     """Combine the errors of a move, which are keyed by table ID, into one error.
 
-    A denial (`FailureKind.DENIED`) means that a move to another node may succeed. The
-    result is a denial only if every table failed and the first error is about the node's network
-    interface. Any other refusal concerns the tables or permissions, so it applies to every node.
+    A denial (`FailureKind.DENIED`) means that a move to another node might succeed. The result is a
+    denial only if every table failed and the first error is about the node's network interface.
+    Any other refusal concerns the tables or permissions and would occur for every node, so it
+    becomes `FailureKind.REJECTED`.
     """
     first = next(iter(errors.values()))
     is_node_specific = len(errors) == len(routes.tables) and "NetworkInterface" in first.code
-    kind = FailureKind.REJECTED if first.is_denial and not is_node_specific else first.kind
+    kind = FailureKind.REJECTED if (first.is_denial and not is_node_specific) else first.kind
     if not all(error.is_definite for error in errors.values()):
-        kind = FailureKind.UNKNOWN  # A call without a definite response may still take effect.
+        kind = FailureKind.UNKNOWN  # A call without a definite response might still take effect.
+    # EC2's error code is kept if it is about the node or about throttling. All other failures get
+    # the general code `ROUTES_NOT_CHANGED`.
     keeps_code = is_node_specific or first.kind is FailureKind.THROTTLED
     message = f"could not change {', '.join(errors)} (of {len(routes.tables)} tables): {first}"
     return Ec2Error(first.code if keeps_code else ROUTES_NOT_CHANGED, message, kind)
@@ -537,6 +550,7 @@ def find_overlay_ips(tables: Iterable[RouteTableTypeDef]) -> Iterator[OverlayIp]
     Tables share an overlay IP if they are in the same VPC and declare the same destination for the
     same cluster.
     """
+    # The (table, tag) pairs that declare each overlay IP, by (cluster ID, VPC ID, destination).
     groups: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, RouteTag]]] = {}
     for table in sorted(tables, key=lambda table: table["RouteTableId"]):
         for destination, tag in parse_route_tags(table).items():
@@ -558,7 +572,10 @@ def parse_route_tags(table: RouteTableTypeDef) -> dict[str, RouteTag]:
 
 
 def _is_declared(table: RouteTableTypeDef, routes: RouteSet, stack: str) -> bool:
-    """Return True if the table is tagged for this overlay IP and cluster, and no other stack."""
+    """Return True if the table's tag declares this overlay IP for this cluster.
+
+    A tag whose `stack` option names a different stack does not count.
+    """
     tag = parse_route_tags(table).get(routes.destination)
     if tag is None:
         return False
@@ -591,8 +608,8 @@ def _is_movable_destination(destination: str) -> bool:
 def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
     """Return an error message if the destination is inside the VPC's CIDR range, and "" otherwise.
 
-    EC2 does not accept a route to a single address in that range. The table's local routes show
-    which ranges the VPC has.
+    EC2 does not accept a route to a single address in that range. The VPC's ranges are taken from
+    the table's routes that have the target "local". Prefix lists are not checked.
     """
     if destination.startswith("pl-"):
         return ""
@@ -610,8 +627,9 @@ def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
 def _build_association(routes: RouteSet, tables: Iterable[RouteTableTypeDef]) -> Association | None:
     """Return the target of an overlay IP's routes, or None if no table has a route for the IP.
 
-    If all tables have the same target, `interface_id` is that target's ID. Otherwise it lists each
-    table's target (`rtb-1=eni-1,rtb-2=eni-2`), so that it does not match any node's interface.
+    If all tables have the same target, `interface_id` is that target's ID. Otherwise,
+    `interface_id` lists each table's target (`rtb-1=eni-1,rtb-2=eni-2`). Such a list matches no
+    node's interface, so a partly moved IP never appears to be on a node.
     """
     targets = _get_targets(tables, routes.destination)
     if not any(targets.values()):
@@ -637,7 +655,7 @@ def _get_route_target(table: RouteTableTypeDef, destination: str) -> str:
 
 
 def _find_route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
-    """Return the table's route for exactly this destination, or None."""
+    """Return the table's route for exactly this destination, or None if it has no such route."""
     for route in table.get("Routes", []):
         if any(route.get(key) == destination for key in _DESTINATION_KEYS):
             return route

@@ -75,6 +75,7 @@ def validate_instance_tags(
         One message that covers all invalid tags, or "" if all tags are valid.
     """
     errors = {}
+    # A missing or empty tag is valid, so each check substitutes a valid value for it.
     if (tags.get(TAG_INTERFACE) or selected_id) not in interface_ids:
         errors[TAG_INTERFACE] = f"which is not attached to the instance (using {selected_id})"
     if not _is_valid_integer(tags.get(TAG_PRIORITY) or "0"):
@@ -87,10 +88,11 @@ def validate_instance_tags(
 def validate_address_tags(tags: Mapping[str, str]) -> str:
     """Describe a floating IP's invalid tags, or return "" if all tags are valid.
 
-    The message names no defaults, because the arbiter applies none of an IP's tags while any of
-    them is invalid.
+    If any tag of an IP is invalid, the arbiter applies none of that IP's tags. No default replaces
+    the invalid value, so the message does not name a default.
     """
     errors = {}
+    # A missing or empty tag is valid, so each check substitutes a valid value for it.
     if not _is_valid_integer(tags.get(TAG_PRIVATE_IP_INDEX) or "0"):
         errors[TAG_PRIVATE_IP_INDEX] = "which is not an integer from 0 to 999999"
     if not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE):
@@ -113,11 +115,15 @@ def _is_valid_integer(value: str) -> bool:
 
 
 def _is_valid_boolean(value: str) -> bool:
-    return value.lower() in _TRUE_VALUES + _FALSE_VALUES
+    """Return True if the value is an accepted spelling of true or false."""
+    return value.lower() in (_TRUE_VALUES + _FALSE_VALUES)
 
 
 def _format_errors(tags: Mapping[str, str], errors: Mapping[str, str]) -> str:
-    """Build a message such as "tag KEY is 'VALUE', ERROR" from error texts keyed by tag key."""
+    """Build one message with a part such as "tag KEY is 'VALUE', ERROR" for each invalid tag.
+
+    `errors` maps the key of each invalid tag to its ERROR text.
+    """
     return "; ".join(
         f"tag {key} is {format_untrusted(tags[key])}, {error}" for key, error in errors.items()
     )

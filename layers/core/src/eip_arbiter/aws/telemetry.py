@@ -1,13 +1,14 @@
 """Writes logs and CloudWatch metrics with Powertools for AWS Lambda.
 
 CloudWatch bills a custom metric for each hour in which the metric has data. To keep that cost low,
-a node's routine report produces no log entry and no metric, and there are two kinds of metrics:
+the routine status reports that nodes send produce no log entry and no metric. There are two kinds
+of metrics:
 
 - Counts of events, such as failovers, have only the `Cluster` dimension. They have data only when
   such an event occurs.
 - Metrics that an alarm monitors have only the `Stack` dimension (the CloudFormation stack), because
   an alarm cannot search across clusters. Most are gauges, which stay raised for as long as a
-  problem lasts. The others count events that leave no lasting state for a gauge to measure.
+  problem lasts. The others count momentary events, such as a lost notification.
 """
 
 from __future__ import annotations
@@ -70,7 +71,8 @@ class PowertoolsTelemetry:
     def gauges(self, values: Mapping[str, float]) -> None:
         """Emit the current values of stack-wide gauges, by metric name, in one log entry.
 
-        Gauges have data all the time, so a gauge for each cluster would be expensive.
+        CloudWatch bills a metric for each hour in which it has data, and a gauge always has data.
+        Separate gauges for each cluster would therefore be expensive.
         """
         self._emit_metrics(values, "Stack", self._stack)
 
@@ -78,7 +80,7 @@ class PowertoolsTelemetry:
         """Log that a node's report was rejected, and count the rejection.
 
         Rejections are counted by reason instead of by cluster, because the cluster name in a
-        rejected report may be forged. Unexpected rejections also count toward the stack's alarm.
+        rejected report might be forged. Unexpected rejections also count toward the stack's alarm.
         """
         is_expected = reason in EXPECTED_REJECTION_REASONS
         log = self.logger.info if is_expected else self.logger.warning
