@@ -13,6 +13,7 @@ Terms:
     agent: The process on each node that sends the reports.
     incarnation: The number of one run of an agent. It is based on the start time in seconds.
         Reports are ordered by (incarnation, seq), where `seq` counts the reports of that run.
+    reconciler: A separate Lambda function that checks every cluster once a minute.
     claim: A node's request for an address, made when Pacemaker starts the service on the node.
     grant: A committed decision that assigns an address to a node, which is called the holder.
     term: A counter of an address that increases with each grant.
@@ -24,8 +25,8 @@ Terms:
     R080: The rule that moves an address back if its holder reports that the address is missing.
 
 Concurrency contract:
-    - Any number of invocations may work on one cluster at the same time, and any of them may stall
-      or crash at any point. There are no locks.
+    - Any number of invocations can work on one cluster at the same time, and any of them might
+      stall or crash at any point. There are no locks.
     - A commit succeeds only if the state's version, and the reports that the decision depends on,
       are unchanged. An invocation that loses this race drops its decision, because the winner
       continues with the newer state.
@@ -90,11 +91,11 @@ MAX_REORDER_DISTANCE = 60
 """A report that is fewer than this many reports behind the stored report counts as a duplicate.
 
 Urgent reports are sent via both EventBridge and the function URL, so they arrive twice and out of
-order. 60 reports are 15 s at the claim rate of four per second.
+order. An agent that is claiming an address sends four reports per second, so 60 reports are 15 s.
 """
 
 MAX_COMMIT_ATTEMPTS = 2
-"""Attempts at a write that can conflict with a decision about another address of the cluster."""
+"""How many times a write is attempted if it conflicts with other writes to the same cluster."""
 
 
 @dataclass(frozen=True)
@@ -169,6 +170,7 @@ class Arbiter:
         new_membership = membership.update_membership(outcome.state, report)
         state = self.reconcile(self.discovery.save_membership(outcome.state, new_membership))
         node = outcome.state.nodes[report.instance_id]
+        # A new incarnation means that the agent has restarted since the node was registered.
         if node.registered_incarnation != report.incarnation or self._needs_node_refresh(
             state, report
         ):
@@ -215,7 +217,7 @@ class Arbiter:
         Raises:
             ReportRejected: With reason `incarnation_ahead`.
         """
-        ahead_s = report.incarnation - self.clock() // 1000
+        ahead_s = report.incarnation - (self.clock() // 1000)
         if ahead_s > MAX_INCARNATION_AHEAD_SECONDS:
             raise ReportRejected(
                 "incarnation_ahead",
@@ -231,18 +233,19 @@ class Arbiter:
         return self.store.record_report(report, now_ms, max(now_ms - sent_at_ms, 0))
 
     def _needs_node_refresh(self, state: ClusterState, report: NodeReport) -> bool:
-        """Return True if outdated EC2 data in the state may be blocking this node's claim.
+        """Return True if outdated EC2 data in the state might be blocking this node's claim.
 
-        A secondary private IP may be assigned just before the claim, and a network interface may be
-        replaced while the agent runs. The reconciler refreshes this data only once a minute, and a
-        failover should not wait for that.
+        The stored data can become outdated while the agent runs. For example, an operator might add
+        a secondary private IP or replace the network interface. The reconciler refreshes the data
+        only once a minute, and a failover should not wait that long.
         """
         node = state.nodes.get(report.instance_id)
         claimed = [address for name in report.awaiting if (address := state.addresses.get(name))]
         return node is not None and any(
-            node.nofailover
-            or address.is_foreign
+            node.nofailover  # The node is excluded from automatic failover.
+            or address.is_foreign  # The address was last seen outside of the cluster.
             or node.interface_problem(address.private_ip_index)
+            # The move to this node is overdue, and EC2 throttling does not explain the delay.
             or (
                 address.phase is Phase.MOVING
                 and address.holder == node.instance_id
@@ -256,9 +259,10 @@ class Arbiter:
     def _refresh_node(self, report: NodeReport, node: Node) -> None:
         """Look up a registered node in EC2 again, and update its registration.
 
-        This runs after the node's agent has restarted, or when stored data blocks the node's claim.
-        The node's network interface, its tags or the cluster's addresses may have changed. If the
-        backoff forbids a lookup or EC2 does not respond, a later report triggers the refresh again.
+        This method runs after the node's agent has restarted, or when stored data might be blocking
+        the node's claim. In both cases, the node's network interface, its tags or the cluster's
+        addresses might have changed. If `describe_backoff` forbids a lookup or EC2 does not
+        respond, a later report triggers the refresh again.
         """
         if not self.describe_backoff.may_refresh(report, self.clock()):
             return
@@ -267,7 +271,9 @@ class Arbiter:
             self._register_node(report)
         except (ReportRejected, Ec2Error) as error:
             if isinstance(error, NotTaggedError) and error.tagged_for is not None:
-                return  # Discovery has removed the node, or has decided to keep it without the tag.
+                # The instance exists but has lost the cluster's tag. Discovery has already either
+                # removed the node or decided to keep it.
+                return
             if isinstance(error, ReportRejected):
                 # EC2 did respond, so mark this incarnation as checked to avoid repeated lookups.
                 checked_node = replace(node, registered_incarnation=report.incarnation)
@@ -294,9 +300,11 @@ class Arbiter:
     def reconcile(self, state: ClusterState) -> ClusterState:
         """Evaluate the rules once for each address of a cluster, and apply the decisions.
 
-        Notifications are sent at the end, so that they never delay a move. Outbox entries that are
-        older than the function timeout are also copied to the history at the end, because the
-        invocation that committed them is no longer running.
+        Notifications are sent at the end, so that they never delay a move.
+
+        Normally, the invocation that commits an outbox entry also copies it to the history. If an
+        entry is older than the function timeout, that invocation has ended without copying the
+        entry, so this method copies it.
 
         Args:
             state: A state that the caller has just read or written.
@@ -339,21 +347,27 @@ class Arbiter:
     def _update_quorum_vote(self, state: ClusterState) -> ClusterState:
         """Decide which node gets the arbiter's tie-breaking Corosync vote, and commit any change.
 
-        The vote is decided before the addresses, because Corosync is waiting for the vote and
-        because the decisions about the addresses depend on it.
+        The arbiter acts as a quorum device: if the nodes lose contact with each other, its vote
+        decides which partition keeps quorum. The vote is decided before the addresses, because
+        Corosync is waiting for the vote and because the decisions about the addresses depend on it.
         """
         update = quorum_device.decide_vote(state, self.policy, now_ms := self.clock())
         if update is None:
             return state
-        text = update.message
-        entry = history.build_entry(state, None, now_ms, "vote", text) if text is not None else None
+        message = update.message
+        # An update without a message is stored, but gets no history entry and no log line.
+        entry = (
+            history.build_entry(state, None, now_ms, "vote", message)
+            if message is not None
+            else None
+        )
         new_state = replace(state, votes=update.votes)
         outcome = self.store.write(state, new_state, update.read_set, entry)
         if not isinstance(outcome, Committed):
             return state
-        if text is not None:
+        if message is not None:
             self.telemetry.info(
-                "Quorum device vote changed", cluster=state.cluster_id, rule="vote", details=text
+                "Quorum device vote changed", cluster=state.cluster_id, rule="vote", details=message
             )
         return self.flush_outbox(outcome.state)
 
@@ -373,6 +387,7 @@ class Arbiter:
         """
         now_ms = self.clock()
         updated = apply_change(address, change, self.policy, now_ms)
+        # A quiet update is a minor change that gets no history entry.
         entry, is_quiet = None, isinstance(change, Update) and change.is_quiet
         # A resumed move needs no history entry, because its grant already has an entry.
         if not is_quiet and not isinstance(change, Resume):
@@ -391,6 +406,8 @@ class Arbiter:
             else:
                 self.telemetry.info("Address granted", step="grant", **fields)
             reason = "" if isinstance(change, Resume) else change.facts.reason
+            # `address` is from before the change, so SETTLED means that its last move was
+            # confirmed.
             return self.execute_move(
                 outcome.state, address.resource, reason, check_first=address.phase is Phase.SETTLED
             )
@@ -422,15 +439,16 @@ class Arbiter:
             reason: Why the address was granted, for the notification. Empty for a resumed move.
             check_first: Skip the move if EC2 already has the address on the holder. This is safe
                 only if the previous move was confirmed; see `Mover.move`.
-            may_repair: If this move is superseded, repair any damage that its EC2 call has done.
-                A repair passes False, so that repairs cannot recurse.
+            may_repair: Whether to run the repair step if this move is superseded. A repair passes
+                False, so that repairs cannot recurse.
 
         Returns:
             The newest known state. The address is still MOVING if the move failed or has to wait.
         """
         address = state.addresses[resource]
         if self._is_move_blocked(state, address):
-            # Repairs bypass the rules, so they need this check. R031 resumes the move later.
+            # The rules do not start a blocked move, but a repair does not go through the rules.
+            # Leave the address MOVING, so that R031 resumes the move later.
             return self._record_attempt(state, address, (), retry_soon=True) or state
         started_ms = self.clock()
         try:
@@ -456,6 +474,7 @@ class Arbiter:
         details = f"{history.describe_placement(state, confirmed)} under term {confirmed.term}"
         fields = build_log_fields(state, confirmed, address.rule, details)
         self.telemetry.info("Move confirmed", step="settled", **fields)
+        # Count and announce the move only if this invocation changed the association in EC2.
         if result.called and confirmed.association_id != address.association_id:
             self.telemetry.count("Moves", state.cluster_id)
             self.telemetry.count("MoveTime", state.cluster_id, self.clock() - started_ms)
@@ -467,9 +486,10 @@ class Arbiter:
         return outcome.state
 
     def _is_move_blocked(self, state: ClusterState, address: Address) -> bool:
-        """Return True if the move would take the address from a node that may be serving.
+        """Return True if the move would take the address from a node that might be serving.
 
-        This applies only while the service is stopped on the target of the move.
+        A move can be blocked only while the service is stopped on the move's target. For example,
+        Pacemaker might have moved the service back to the old node while EC2 calls were failing.
         """
         return RuleContext(state, address, self.policy, self.clock()).move_blocked_by is not None
 
@@ -478,7 +498,9 @@ class Arbiter:
     ) -> ClusterState:
         """Log a failed move, and store the kind of failure for the retry by rule R031.
 
-        The retry is scheduled early if the failed call can no longer take effect in EC2.
+        A call that got no response might still take effect in EC2, so its retry waits for the
+        move's deadline. After any other failure (`error.is_definite`), the retry is scheduled
+        earlier.
         """
         self.telemetry.count("MoveFailed", state.cluster_id)
         fields = build_log_fields(state, address)
@@ -487,12 +509,13 @@ class Arbiter:
         # would not know about the failure, and an entry cannot be changed once it is written.
         entries = [history.mark_delayed(entry, address, error.code) for entry in state.outbox]
         flushed = self.write_history(entries)
-        # Forget an earlier denial if the result of this call is unknown, because EC2 may have
-        # accepted this call.
+        # `denied_term` is the last term in which EC2 denied the move, or 0 for none. If the result
+        # of this call is unknown, EC2 might have accepted the call, so forget any earlier denial.
         earlier_denied_term = address.denied_term if error.is_definite else 0
         denied_term = address.term if error.is_denial else earlier_denied_term
+        # A call that was never sent shows nothing about throttling, so the old value is kept.
         was_sent = error.kind is not FailureKind.NOT_SENT
-        throttled = error.kind is FailureKind.THROTTLED if was_sent else address.throttled
+        throttled = (error.kind is FailureKind.THROTTLED) if was_sent else address.throttled
         attempted = replace(address, denied_term=denied_term, throttled=throttled)
         new_state = self._record_attempt(state, attempted, flushed, retry_soon=error.is_definite)
         return new_state or self._remove_from_outbox(state, flushed)
@@ -502,8 +525,8 @@ class Arbiter:
     ) -> ClusterState | None:
         """Store the result of an unsuccessful attempt to move an address.
 
-        The write is retried after a conflict, because the conflict may come from a decision about
-        another address of the cluster, and that should not delay this move.
+        The write is retried after a conflict. The conflict might come from a decision about another
+        address of the cluster, and such a decision should not delay this move.
 
         Args:
             state: The state on which the attempt was made.
@@ -513,8 +536,8 @@ class Arbiter:
                 Pass True only if no call of this attempt can still take effect in EC2.
 
         Returns:
-            The new state, or None if the move was superseded, there was nothing to change, or every
-            write conflicted.
+            The new state if the write succeeded. None if the move was superseded, if there was
+            nothing to change, or if every write conflicted.
         """
         latest: ClusterState | None = state
         for _ in range(MAX_COMMIT_ATTEMPTS):
@@ -544,13 +567,15 @@ class Arbiter:
     ) -> ClusterState:
         """Restore the current grant in EC2 if this invocation's late call has undone it.
 
-        The invocation that made the newer move saw its own call succeed, so it does not check EC2
-        again. Without this repair, the address would stay on the wrong node until rule R080 acts.
+        A call is late if EC2 applies it after a newer move was committed. The invocation that made
+        the newer move saw its own call succeed, so it does not check EC2 again. Without this
+        repair, the address would stay on the wrong node until rule R080 acts.
 
-        If the newer move is still in progress, this method does not call EC2. It extends the
-        deadline instead, which makes the other invocation's confirmation fail, so that the other
-        invocation repeats its call. Two concurrent calls for one term would be unsafe, because the
-        slower call could take effect after a later term is confirmed.
+        If the newer move is still in progress, this method does not move the address. Two
+        concurrent calls for one term would be unsafe, because the slower call could take effect
+        after a later term is confirmed. Instead, this method extends the move's deadline. The
+        changed deadline makes the other invocation's confirmation fail, and that invocation then
+        repeats its own call.
 
         Args:
             state: The state on which the superseded move was made.
@@ -576,6 +601,7 @@ class Arbiter:
             holder = latest.nodes.get(address.holder or "") if latest and address else None
             if latest is None or address is None or holder is None:
                 break
+            # In the reverse case, another invocation's late call might have undone this move.
             if self._is_repeat_requested(superseded, address):
                 return self.execute_move(latest, address.resource, reason, may_repair=False)
             if actual and actual.interface_id == holder.interface_id:
@@ -599,8 +625,8 @@ class Arbiter:
     def restore_address(self, state: ClusterState, resource: str, reason: str) -> ClusterState:
         """Move a settled address back to its holder after it was moved outside of the arbiter.
 
-        `reason` says where the address was found, for the history and the notification. The result
-        is the new state, or `state` itself after a write conflict.
+        `reason` describes where the address was found, for the history and the notification. The
+        result is the new state, or `state` itself after a write conflict.
         """
         address = state.addresses[resource]
         holder = state.nodes[address.holder or ""]
@@ -611,10 +637,13 @@ class Arbiter:
     def _is_repeat_requested(self, attempted: Address, stored: Address) -> bool:
         """Return True if another invocation has asked this invocation to repeat its EC2 call.
 
-        An invocation whose late call may have undone this move asks for that by setting a new
-        deadline before the old deadline has passed. The deadline then grows by less than the move
-        timeout. In contrast, an invocation that takes over the move does so after the old deadline,
-        so the deadline grows by at least the move timeout.
+        If another invocation's late call might have undone this move, that invocation requests a
+        repeat by setting a new deadline. An invocation that takes over the move also sets a new
+        deadline, so the two cases must be told apart.
+
+        In both cases, the new deadline is the current time plus the move timeout. A repeat is
+        requested before the old deadline, so the deadline grows by less than the move timeout. A
+        takeover happens after the old deadline, so the deadline grows by at least the move timeout.
 
         Args:
             attempted: The address as this invocation committed it.
@@ -638,8 +667,10 @@ class Arbiter:
             address, phase=Phase.MOVING, deadline_ms=now_ms + self.policy.move_timeout_ms
         )
         if address.phase is Phase.SETTLED:
-            moving = replace(moving, target_stopped=False)  # The flag was for the previous move.
+            # `target_stopped` describes the target of the previous move, which has ended.
+            moving = replace(moving, target_stopped=False)
         facts = HistoryFacts(node=state.nodes[address.holder or ""].name)
+        # A repair has no rule ID of its own, so it is recorded as a resumed move (R031).
         entry = history.build_entry(state, moving, now_ms, "R031", message, facts=facts)
         outcome = self.store.write(state, state.with_addresses(moving), entry=entry)
         if not isinstance(outcome, Committed):

@@ -12,6 +12,7 @@ Terms used in this module:
 - A *grant* assigns an address to a node, which becomes the address's *holder*. `Address.rule` is
   empty until the first grant, and the address's *term* is a counter that each grant increases.
 - A node *claims* an address by reporting that Pacemaker wants the resource to run on that node.
+- The *reconciler* is a separate Lambda function that checks every cluster once a minute.
 - A *member* is an instance that has been seen in the cluster's Corosync membership.
 - An *incarnation* is a number that increases each time a node's agent starts.
 - The *outbox* holds history entries that were committed together with a state change, until they
@@ -44,7 +45,7 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.ports import Committed, Ec2Error, Inventory, Store, Telemetry
 
 _MISMATCH_REMEDY = "restore the tag, or run 'leave' and then 'join' to apply it"
-"""The remediation for a tag that was edited after the first grant had fixed its value."""
+"""The remediation for a tag whose value is locked, because the address was already granted."""
 
 
 @dataclass(frozen=True)
@@ -71,7 +72,7 @@ class Discovery:
         """Add or refresh the node that sent a report, and sync its cluster's addresses with EC2.
 
         If the instance is no longer tagged for the cluster that the report names, the report is
-        rejected, and the node may also be removed from that cluster.
+        rejected, and the node might also be removed from that cluster.
 
         Raises:
             ReportRejected: The node was not registered. The reason is `not_tagged` if the instance
@@ -99,6 +100,7 @@ class Discovery:
         if not valid and not before.addresses:
             errors = "; ".join(f"{address.ip}: {address.tag_errors}" for address in tagged)
             raise ReportRejected("unknown_cluster", f"no address has valid tags: {errors}")
+        # Only a new cluster gets its addresses here. Other clusters are synced below.
         old_cluster_id = self.store.register(cluster_id, node, () if before.addresses else valid)
         displaced_ips = _describe_displaced_ips(report.node_name, node, tagged)
         warnings = displaced_ips + _describe_tag_errors(node, *tagged)
@@ -115,15 +117,17 @@ class Discovery:
         if has_changed_cluster and (
             old_state := old_cluster_id and self.store.read(old_cluster_id)
         ):
-            # A changed tag alone does not end a membership, because the tag may be a typo. Here the
-            # node's agent also reports to the new cluster, which confirms the change.
+            # A changed tag alone does not end a membership, because the tag might be a typo. Here
+            # the node's agent also reports to the new cluster, which confirms the change. The old
+            # cluster therefore drops the member as if the instance had been terminated.
             old_state = self._remove_nodes(old_state, {instance_id: cluster_id})
             self.save_membership(old_state, remove_terminated(old_state, (instance_id,)))
         state = self.store.read(cluster_id)
         if state is not None:
             state = self._try_sync_addresses(state, tagged)
-            # A new node may replace members that were terminated without an EC2 event, so EC2 is
-            # then asked about each member that has stopped reporting.
+            # A new node might be the replacement for a member whose termination event never
+            # arrived. So if this node is new, look up each member that has stopped reporting in
+            # EC2. Otherwise, assume that all members still exist.
             is_new = instance_id not in state.verified_nodes
             reporting = [id_ for id_, peer in state.nodes.items() if is_fresh(peer, self.clock())]
             alive_ids = reporting if is_new else state.membership.members
@@ -157,28 +161,31 @@ class Discovery:
     def mark_addresses_in_use(
         self, state: ClusterState, tagged: tuple[Address, ...], *new_nodes: Node
     ) -> tuple[Address, ...]:
-        """Return the tagged addresses, with a mark on those that are in use but were never granted.
+        """Return the tagged addresses, marking those that are in use but were never granted.
 
-        Tagging an address must not be enough to take it away from its current user. Each such
-        address gets the current time in `discovered_at_ms`. It also gets `is_foreign` if it points
-        to anything other than a node or a tagged instance with the instance profile of a node.
+        Tagging an address must not be enough to take it away from its current user. So if an
+        address points to a network interface and was never granted, it gets the current time in
+        `discovered_at_ms`. The address also gets `is_foreign` if it points outside of the cluster.
+        An instance counts as inside if it is a node, or if it has both the cluster's tag and the
+        same instance profile as a node.
 
         Args:
             state: The stored cluster.
             tagged: All addresses that are tagged for the cluster.
-            new_nodes: Nodes that are being registered and may not be in `state` yet.
+            new_nodes: Nodes that are being registered and might not be in `state` yet.
         """
         nodes = (*state.nodes.values(), *new_nodes)
         granted_ips = {address.ip for address in state.addresses.values() if address.rule}
         marked = []
         for address in tagged:
-            is_new = address.interface_id and address.ip not in granted_ips
-            targets = address.targets_excluding(nodes) if is_new else set()
+            is_in_use = address.interface_id and address.ip not in granted_ips
+            non_node_targets = address.targets_excluding(nodes) if is_in_use else set()
             is_foreign = bool(
-                targets
-                and targets - self.inventory.find_sibling_interfaces(state.cluster_id, nodes)
+                non_node_targets
+                and non_node_targets
+                - self.inventory.find_sibling_interfaces(state.cluster_id, nodes)
             )
-            discovered_at_ms = self.clock() if is_new else 0
+            discovered_at_ms = self.clock() if is_in_use else 0
             marked.append(
                 replace(address, discovered_at_ms=discovered_at_ms, is_foreign=is_foreign)
             )
@@ -187,8 +194,8 @@ class Discovery:
     def _try_sync_addresses(self, state: ClusterState, tagged: tuple[Address, ...]) -> ClusterState:
         """Call `sync_addresses`, but log an error instead of raising it if the tags are ambiguous.
 
-        A wrong tag on one address must not block a node's registration, because another address may
-        need to fail over to that node.
+        A wrong tag on one address must not block a node's registration, because another address
+        might need to fail over to that node.
         """
         try:
             return self.sync_addresses(state, tagged)[0]
@@ -240,10 +247,12 @@ class Discovery:
         """Refresh the nodes' EC2 data, and remove the nodes that no longer belong to the cluster.
 
         EC2's search by tag can lag behind, so a node that is missing from `instances` is looked up
-        by its ID. The lookup is skipped if an EC2 event has reported the node as terminated,
-        because the loss of an Availability Zone leaves many such nodes and there is time for only a
-        few calls. A node that is terminated or unknown to EC2 is not removed here, because its
-        missing reports and the EC2 events already show that it is down.
+        by its ID. The lookup is skipped if an EC2 event has reported the node as terminated. The
+        loss of an Availability Zone can leave many terminated nodes, and looking up all of them
+        would take too long.
+
+        A node that is terminated or unknown to EC2 is not removed here, because its missing reports
+        and the EC2 events already show that it is down.
 
         Args:
             state: The stored cluster.
@@ -274,7 +283,8 @@ class Discovery:
                     continue
                 tag_error = f"the tag eip-arbiter:cluster={cluster_id} is missing"
                 current = replace(current, tag_errors=tag_error)
-            # Ignore the stored fields that do not come from EC2's description of the instance.
+            # Update the node if its EC2 data has changed. The comparison ignores the three stored
+            # fields that do not come from EC2's description of the instance.
             if current != replace(node, report=None, challenge_since_ms=None, ec2_event=None):
                 self.store.register(cluster_id, current, ())
                 has_changed = True
@@ -310,8 +320,9 @@ class Discovery:
         An address that a removed node holds is left without a holder. No EC2 call is made, so the
         address stays on the instance until a node of the cluster claims it.
 
-        The target of a move in progress is kept until the move ends or times out. Otherwise the
-        pending EC2 call could take the address from a node that was granted it in the meantime.
+        The target of a move in progress is kept until the move ends or times out. If the target
+        were removed earlier, the address could be granted to another node, and the pending EC2 call
+        could then take the address away from that node.
 
         Args:
             state: The stored cluster.
@@ -326,7 +337,7 @@ class Discovery:
         messages = {
             instance_id: _describe_removal(state, instance_id, tagged_for)
             for instance_id, tagged_for in retagged.items()
-            if instance_id in state.nodes.keys() - move_targets
+            if instance_id in (state.nodes.keys() - move_targets)
         }
         if not messages:
             return state
@@ -341,6 +352,7 @@ class Discovery:
             if held.holder in messages
         ]
         removed_ids = messages.keys()
+        # The read set makes the write fail if one of these nodes has reported in the meantime.
         read_set = get_report_versions(state, removed_ids)
         # The first entry is committed to the outbox together with the removal, so that the history
         # records the removal even if this invocation crashes right after the write.
@@ -365,11 +377,11 @@ class Discovery:
     def _build_tag_entry(
         self, state: ClusterState, address: Address, message: str, facts: HistoryFacts
     ) -> HistoryEntry:
-        """Return a history entry for a change to an address that was caused by a tag."""
+        """Return the history entry for a tag change that affects an address."""
         return build_entry(state, address, self.clock(), "tags", message, facts=facts)
 
     def _remove_terminated_nodes(self, state: ClusterState) -> None:
-        """Remove the terminated nodes that no address needs.
+        """Remove terminated nodes, except holders and targets of failover requests.
 
         Otherwise the state of a cluster whose instances are often replaced would grow indefinitely.
         """
@@ -421,7 +433,10 @@ def _describe_displaced_ips(name: str, node: Node, addresses: Collection[Address
 
 
 def _describe_tag_errors(node: Node, *addresses: Address) -> str:
-    """Return the tag errors of the node and the addresses, each preceded by "; ", or else ""."""
+    """Return the tag errors of the node and the addresses, for appending to a message.
+
+    Each error is preceded by "; ". The result is "" if there are no errors.
+    """
     errors = [f"{address.ip}: {address.tag_errors}" for address in addresses if address.tag_errors]
     return "".join(f"; {error}" for error in (node.tag_errors, *errors) if error)
 
@@ -452,8 +467,9 @@ def list_removable_nodes(state: ClusterState) -> tuple[str, ...]:
 # In this section, `tag` is a floating IP as its EC2 tags define it, and `stored` is the same IP as
 # the cluster state has it.
 #
-# The first grant fixes an IP's allocation, resource name and private IP index. A later edit of
+# The first grant locks an IP's allocation, resource name and private IP index. A later edit of
 # those tags is reported and not applied, so a typo cannot move the IP or disable its failover.
+# `stored.rule` is empty until the first grant, so the code uses it to test whether an IP is locked.
 
 
 @dataclass(slots=True)
@@ -471,7 +487,7 @@ class SyncPlan:
     tag_errors: tuple[str, ...] = ()
 
     def record(self, change: TagChange, address: Address, message: str) -> None:
-        """Store a new or changed floating IP, and add the change to the history."""
+        """Put a new or changed floating IP into the plan, together with its history message."""
         self.addresses[address.resource] = address
         self.changes += ((change, address, f"{describe_address(address)} {message}"),)
 
@@ -481,8 +497,9 @@ def plan_sync(
 ) -> SyncPlan:
     """Return the floating IPs that the cluster has after its tags are applied.
 
-    An IP that has lost its tag stays, because the tag may have been removed by mistake. An IP that
-    is tagged for another cluster is removed. An IP with an invalid tag is not changed or added.
+    An IP that has lost its tag stays, because the tag might have been removed by mistake. An IP
+    that is tagged for another cluster is removed. An IP with an invalid tag is not changed or
+    added.
 
     Args:
         state: The stored cluster.
@@ -506,7 +523,7 @@ def plan_sync(
         elif stored.rule or not _list_mismatches(stored, tag):
             _update_address(plan, stored, tag)
         else:
-            # The IP was never granted, so no node depends on it and its tags can still be fixed.
+            # The IP was never granted, so no node depends on it. Replace it with the tagged IP.
             del plan.addresses[stored.resource]
             additions.append(tag)
     for address in [ip for ip in plan.addresses.values() if ip.allocation_id in elsewhere]:
@@ -521,7 +538,8 @@ def _find_stored(state: ClusterState, tag: Address, tagged_ids: Collection[str])
     """Return the stored entry of a tagged floating IP, or None if the IP is new.
 
     An overlay IP's allocation ID lists its route tables, so the ID changes when a table is tagged
-    or untagged. Such an IP is recognized by its destination.
+    or untagged. An overlay IP is therefore also matched by its IP address, provided that its
+    stored allocation ID no longer appears in `tagged_ids`.
     """
     for stored in state.addresses.values():
         is_same_overlay_ip = stored.private_ip_index is None and stored.ip == tag.ip
@@ -533,7 +551,7 @@ def _find_stored(state: ClusterState, tag: Address, tagged_ids: Collection[str])
 
 
 def _list_mismatches(stored: Address, tag: Address) -> tuple[str, ...]:
-    """Return a message for each fixed value of a stored floating IP that its tags contradict."""
+    """Return a message for each locked value of a stored floating IP that its tags contradict."""
     return tuple(
         f"{stored.ip} is registered with {name}={old} but tagged {name}={new}: {_MISMATCH_REMEDY}"
         for name, old, new in (
@@ -563,6 +581,7 @@ def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
     if stored.allocation_id != tag.allocation_id:
         # An overlay IP's route tables have changed. Apply that even if other tags mismatch, because
         # otherwise a move would skip a new table or be denied for a table that lost its tag.
+        # The part of the allocation ID before the colon lists the route tables.
         tables = tag.allocation_id.partition(":")[0]
         plan.record(TagChange.ROUTE_TABLES_CHANGED, located, f"now uses the route tables {tables}")
     elif has_moved and not stored.rule:
@@ -585,7 +604,8 @@ def _add_address(
         mismatch = f"{tag.resource} is registered with {same_name.ip} but tagged on {tag.ip}"
         plan.tag_errors += (f"resource {mismatch}: {_MISMATCH_REMEDY}",)
         return
-    # An untagged IP keeps its private IP while a node still reports its resource.
+    # Two IPs cannot share a private IP index. A stored IP occupies its index as long as the IP is
+    # tagged or a node still reports the IP's resource.
     nodes = state.verified_nodes.values()
     reported = {resource for node in nodes if node.report for resource in node.report.resources}
     index = tag.private_ip_index
@@ -600,7 +620,8 @@ def _add_address(
             reason = f"{describe_address(other)} uses private IP index {index}"
             plan.tag_errors += (f"{describe_address(tag)} was not added, because {reason}",)
             return
-    # A resource's term must never decrease, even if another IP had this resource name before.
+    # A resource's term must never decrease, and another IP might have had this resource name
+    # before. The new IP therefore starts at the highest term in the cluster.
     term = max((address.term for address in state.addresses.values()), default=0)
     plan.record(TagChange.ADDED, replace(tag, term=term), "is tagged for this cluster")
 
@@ -608,7 +629,8 @@ def _add_address(
 def _reject_duplicate_tags(cluster_id: str, tagged: tuple[Address, ...]) -> None:
     """Reject floating IPs that share a resource name or a private IP index.
 
-    Two such IPs would keep displacing each other.
+    A resource stands for only one IP, and a private IP can have only one Elastic IP. Two IPs that
+    share either value would therefore keep displacing each other.
 
     Raises:
         ReportRejected: With reason `ambiguous_address`. The message names the duplicated tag.

@@ -53,13 +53,15 @@ class ArbitrationHandler:
             The HTTP response for a request to the function URL, and None for an event.
 
         Raises:
-            StoreError: DynamoDB failed. A report is not retried, because the node's next
-                report replaces it. EC2 sends a state change only once, so those events go to the
-                function `ArbitrationUrgent`, which Lambda retries twice.
-            Ec2Error: The EC2 lookup of a node that is not registered yet failed.
+            StoreError: DynamoDB failed. A report is not retried, because the node's next report
+                replaces it. EC2 sends each state change only once, so state changes are routed to a
+                second function with this handler, `ArbitrationUrgent`. Lambda retries that function
+                twice.
+            Ec2Error: The node is not registered yet, and looking it up in EC2 failed.
         """
         arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())
         if is_url_request(event):
+            # The ARN has the form arn:partition:lambda:region:account:function:name.
             account = context.invoked_function_arn.split(":")[4]
             return self._respond(arbiter, event, account)
         source = event.get("source") if isinstance(event, dict) else None
@@ -93,7 +95,7 @@ class ArbitrationHandler:
         except ReportRejected as rejection:
             self._log_rejection(rejection, URL_SOURCE)
             if rejection.reason == "duplicate":
-                # The same report already arrived via EventBridge. The node still needs the result.
+                # The same report already arrived via EventBridge. The node still needs the state.
                 stored = arbiter.store.read(envelope.report.cluster_id)
                 if stored is not None:
                     return _build_response(200, self._encode_state(stored))

@@ -117,9 +117,10 @@ def build_standalone_entry(
 
 
 def mark_delayed(entry: HistoryEntry, address: Address, error_code: str) -> HistoryEntry:
-    """Return the entry of the address's current grant with a note that the EC2 call failed.
+    """Add a note about a failed EC2 call to the entry of the address's current grant.
 
-    Any other entry is returned unchanged.
+    The result is a copy of `entry` with the note. If `entry` describes anything other than the
+    current grant, it is returned unchanged.
     """
     is_current_grant = entry.kind != "update" and (entry.resource, entry.term, entry.at_ms) == (
         address.resource,

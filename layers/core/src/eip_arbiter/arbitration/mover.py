@@ -8,8 +8,9 @@ An address is either an Elastic IP or an overlay IP. An overlay IP is a private 
 tables send to a node's network interface; its `private_ip_index` is None.
 
 Concurrency contract: a move is reserved for one invocation until `Address.deadline_ms`. After the
-deadline, another invocation may resume the move with a new deadline. EC2 cannot reject an outdated
-call, so this module starts a move only if the slowest possible call would end before the deadline.
+deadline, another invocation is allowed to resume the move with a new deadline. EC2 cannot reject an
+outdated call, so this module starts a move only if the slowest possible call would end before the
+deadline.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ LOGGING_RESERVE_MS = 500
 """The part of the invocation's time that is reserved for logging the result of an EC2 call."""
 
 RESUMED_CALL_MS = 3_000
-"""The minimum invocation time that a resumed move needs for a call, which usually takes 1 s."""
+"""The invocation time that a resumed move needs for its EC2 call. A call usually takes 1 s."""
 
 DESCRIBE_RETRY_DELAY_MS = 1_000
 """The delay before a lookup is repeated if it contradicts the stored location of an address.
@@ -89,10 +90,10 @@ class Mover:
         Args:
             state: The cluster's state, which contains the committed grant.
             address: The address to move.
-            check_first: If the state already shows the address on the holder, verify that in EC2
-                and skip the move, because EC2 may charge for a remap. Pass False if the previous
-                move was never confirmed. That move's call could still take effect at any time, and
-                a Describe result could show an association of any age.
+            check_first: If the state already shows the address on the holder, verify the location
+                in EC2 and skip the move, because EC2 might charge for a remap. Pass False if the
+                previous move was never confirmed. The verification is unreliable in that case: the
+                previous call could still take effect, and Describe results can be out of date.
 
         Raises:
             Ec2Error: The holder cannot receive the address, an EC2 call failed, or there is not
@@ -119,34 +120,46 @@ class Mover:
         This is normally a single call. However, on March 1, 2026, EC2 could not move Elastic IPs
         out of a failed Availability Zone for half a day, and eventually let customers disassociate
         them instead. So if a move has been failing for a minute, every second attempt disassociates
-        the address first. The disassociation comes first because there may be no time for it after
-        a failed call. By then, the previous node has lost its grant and therefore its service.
+        the address and then associates it.
 
-        After a disassociation, the call does not allow reassociation, because any association that
-        exists by then could belong to a newer grant. The exception is a node that has its own
-        Elastic IP on the private IP, because EC2 replaces that only if reassociation is allowed.
+        Such an attempt does not try the normal call first, because a failed call might leave no
+        time for the disassociation. The disassociation does not interrupt a service: the previous
+        node lost its grant at least a minute ago, and a node that loses its grant stops its
+        service.
+
+        After a disassociation, the address should be on no node. If it is associated again, a newer
+        grant might have moved it, so the call tells EC2 not to replace an existing association. The
+        exception is a node that has its own Elastic IP on the target private IP. EC2 replaces that
+        Elastic IP only if reassociation is allowed.
         """
         interface_id = node.interface_id
         elapsed_ms = self.clock() - address.changed_at_ms
         # If EC2 denies or throttles the move, a disassociation would leave the address on no node.
-        is_ec2_failure = address.denied_term != address.term and not address.throttled
-        is_stuck = elapsed_ms >= FORCE_DISASSOCIATE_AFTER_MS and is_ec2_failure
+        # A move therefore counts as stuck only if it was neither denied nor throttled.
+        might_be_outage = address.denied_term != address.term and not address.throttled
+        is_stuck = elapsed_ms >= FORCE_DISASSOCIATE_AFTER_MS and might_be_outage
         # Only Elastic IP calls failed in that outage, so overlay IPs are never disassociated.
         is_elastic_ip = address.private_ip_index is not None
         is_elsewhere = (
             is_elastic_ip and address.association_id and address.interface_id != interface_id
         )
-        target = address.allocation_id, interface_id, private_ip, node.instance_id_if_unambiguous
+        associate_args = (
+            address.allocation_id,
+            interface_id,
+            private_ip,
+            node.instance_id_if_unambiguous,
+        )
         provider = self.providers[address.kind]
-        is_even_attempt = elapsed_ms // self.policy.move_timeout_ms % 2 == 0
+        # Attempts are not counted, so the elapsed time in move timeouts serves as the count.
+        is_even_attempt = (elapsed_ms // self.policy.move_timeout_ms) % 2 == 0
         if is_stuck and is_elsewhere and is_even_attempt and self._try_disassociate(address):
             has_own_ip = node.displaced_elastic_ip(address.private_ip_index) is not None
             try:
                 return provider.associate(
-                    *target, allow_reassociation=has_own_ip, trust_describe=True
+                    *associate_args, allow_reassociation=has_own_ip, trust_describe=True
                 )
             except Ec2Error as error:
-                # An earlier call of this move may have succeeded although it got no response.
+                # An earlier call of this move might have succeeded without a response.
                 actual = self._locate(address) if error.code == ALREADY_ASSOCIATED else None
                 if actual and (actual.interface_id, actual.private_ip) == (
                     interface_id,
@@ -154,13 +167,15 @@ class Mover:
                 ):
                     return actual.association_id
                 raise
-        return provider.associate(*target, trust_describe=elapsed_ms >= TRUST_DESCRIBE_AFTER_MS)
+        return provider.associate(
+            *associate_args, trust_describe=elapsed_ms >= TRUST_DESCRIBE_AFTER_MS
+        )
 
     def _try_disassociate(self, address: Address) -> bool:
         """Remove the address's stored association, and return False if that is not authorized.
 
         EC2 denies the call if the old network interface lacks the cluster's tag. That error is not
-        raised, because EC2 may still allow the move to the new node.
+        raised, because EC2 might still allow the move to the new node.
 
         Raises:
             Ec2Error: The call failed for another reason, or no time is left for the association.
@@ -179,14 +194,16 @@ class Mover:
         """Wait for `delay_ms`, then return the address's association in EC2, if it has any.
 
         Raises:
-            Ec2Error: The lookup failed or was not started. The kind is THROTTLED or NOT_SENT.
+            Ec2Error: The lookup failed or was not started. The error's kind is THROTTLED if EC2
+                throttled the lookup, and NOT_SENT in every other case.
         """
         self._check_function_time_left(address)
         try:
             return self.providers[address.kind].locate(address.allocation_id, delay_ms)
         except Ec2Error as error:
             if error.kind is not FailureKind.THROTTLED:
-                # A failed read has changed nothing, and does not mean that EC2 denies the node.
+                # The caller treats this error as the result of the move. A failed read has changed
+                # nothing and does not mean that EC2 denies the move, so report it as not sent.
                 error.kind = FailureKind.NOT_SENT
             raise
 
@@ -238,15 +255,16 @@ class Mover:
     def _check_function_time_left(self, address: Address) -> None:
         """Check that the function will still be running to log the result of an EC2 call.
 
-        The first attempt needs time for the slowest possible call, and otherwise leaves the move
-        to a later invocation. A resumed move needs only time for a typical call. Without this
-        exception, a delay that affects every invocation, such as a slow DynamoDB table, would block
-        the move forever.
+        The first attempt at a move requires enough time for the slowest possible call. If less time
+        is left, a later invocation resumes the move. A resumed move requires only
+        `RESUMED_CALL_MS`. Without this lower limit, a delay that affects every invocation, such as
+        a slow DynamoDB table, would block the move forever.
 
         Raises:
             Ec2Error: Lambda might end the function during the call.
         """
-        # Resuming a move sets a new deadline, which is later than the deadline of the grant.
+        # The first deadline is the time of the grant (`changed_at_ms`) plus the move timeout. A
+        # later deadline therefore means that the move was resumed.
         is_resumed = address.deadline_ms > address.changed_at_ms + self.policy.move_timeout_ms
         call_ms = RESUMED_CALL_MS if is_resumed else self.policy.ec2_call_ms
         needed_ms = call_ms + LOGGING_RESERVE_MS

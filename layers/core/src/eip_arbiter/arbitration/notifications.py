@@ -13,12 +13,16 @@ from typing import Any, Protocol
 from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, Node
 
 SOURCE = "eip-arbiter"
-"""The EventBridge `source` of every notification. The nodes' IAM policy does not allow it."""
+"""The EventBridge `source` of every notification.
+
+The nodes' IAM policy does not allow this source, so a node cannot forge a notification.
+"""
 
 SCHEMA_VERSION = 3
 """The version of the format of a notification's `detail`."""
 
-# The values of the EventBridge `detail-type`. The reconciler sends a heartbeat once a minute.
+# The values of the EventBridge `detail-type`. The reconciler function sends a heartbeat once a
+# minute, so that an external monitor can detect when the heartbeats stop.
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
 
@@ -64,23 +68,25 @@ def build_move_notification(
         old_interface_id: The network interface that had the IP before, or None if unknown.
         reason: Why the IP was moved. Empty if the move was a retry of an earlier decision.
     """
-    previous = next((n for n in state.nodes.values() if n.interface_id == old_interface_id), None)
+    previous_node = next(
+        (node for node in state.nodes.values() if node.interface_id == old_interface_id), None
+    )
     holder = state.nodes[address.holder or ""]
-    direction = f"from {previous.name} to" if previous else "to"
+    direction = f"from {previous_node.name} to" if previous_node else "to"
     # The drift rule restores an IP that was moved outside of the arbiter.
-    direction = "back to" if previous is holder or address.rule == DRIFT_RULE else direction
+    direction = "back to" if previous_node is holder or address.rule == DRIFT_RULE else direction
     reason = reason or "an earlier move was delayed and has now completed"
     confirmed_at_ms = state.addresses[address.resource].changed_at_ms
-    count = address.consecutive_failovers
-    is_flapping = count >= EMAILED_FAILOVER_COUNTS[0]
-    flapping_note = f" It has moved {count} times in a row." if is_flapping else ""
+    failover_count = address.consecutive_failovers
+    is_flapping = failover_count >= EMAILED_FAILOVER_COUNTS[0]
+    flapping_note = f" It has moved {failover_count} times in a row." if is_flapping else ""
     detail = {
         "cluster_id": state.cluster_id,
         "resource": address.resource,
         "address": address.ip,
         "address_kind": address.kind,
         "active_node": _encode_node(holder),
-        "from": _encode_node(previous),
+        "from": _encode_node(previous_node),
         "term": address.term,
         "rule": address.rule,
         "at_ms": confirmed_at_ms,
@@ -89,7 +95,7 @@ def build_move_notification(
         "details": f"Reason: {reason}.{flapping_note}",
         "runbook": "an-address-moved",
     }
-    is_quiet = is_flapping and count not in EMAILED_FAILOVER_COUNTS
+    is_quiet = is_flapping and failover_count not in EMAILED_FAILOVER_COUNTS
     return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
 
 

@@ -29,8 +29,10 @@ An agent sends four reports per second for at most 30 s, and one per second afte
 OUT_OF_ORDER_TOKENS = 3
 """The cost of a report that is repeated, is out of order, or has a different incarnation.
 
-If a node repeats one report endlessly, an execution environment whose writes are throttled handles
-only two reports per second. Those two must cost more than `TOKENS_PER_SECOND`.
+A node might repeat one report endlessly. If DynamoDB then throttles the writes, an execution
+environment handles only about two reports per second. At one token each, the bucket would refill
+faster than it drains, and no report would be dropped. Two reports must therefore cost more than
+`TOKENS_PER_SECOND`.
 """
 
 DROP_LOG_INTERVAL_MS = 10_000
@@ -46,7 +48,7 @@ MAX_BACKOFF_MS = 300_000
 """The longest delay between two EC2 lookups of a registered node."""
 
 MAX_UNREGISTERED_BACKOFF_MS = 60_000
-"""The longest delay for an unregistered node. It is shorter because the tag may be added soon."""
+"""The longest delay for an unregistered node. It is shorter because a tag might be added soon."""
 
 BACKOFF_RESET_MS = 2 * MAX_BACKOFF_MS
 """The time without a lookup after which the delay returns to `MIN_BACKOFF_MS`."""
@@ -91,14 +93,16 @@ class ReportLimiter:
     def should_drop(self, report: NodeReport) -> bool:
         """Count a report against its node's limit, and return True if the limit is exceeded.
 
-        One execution environment sees only a part of a flood. A report therefore costs one token
-        for each report that the node has sent since the last report seen here, as shown by `seq`.
+        Lambda spreads a flood of reports over many execution environments, so each limiter sees
+        only some of them. The gap in `seq` shows how many reports the node has sent since the last
+        report that this limiter saw. The report costs one token for each of those reports.
         """
         bucket = self._get_bucket(report.instance_id)
+        # Both values are (incarnation, seq). `previous` is None for a new bucket.
         previous, current = bucket.last_report, (report.incarnation, report.seq)
         cost = 1 if previous is None else OUT_OF_ORDER_TOKENS
         if previous and previous[0] == report.incarnation:
-            cost = report.seq - previous[1] if previous < current else OUT_OF_ORDER_TOKENS
+            cost = (report.seq - previous[1]) if previous < current else OUT_OF_ORDER_TOKENS
             # Keep the highest `seq`. Otherwise, after a delayed report, the next report would be
             # charged again for all the reports in between.
             current = max(previous, current)
@@ -106,11 +110,14 @@ class ReportLimiter:
         return self._charge(bucket, cost, f"reports of {report.instance_id}")
 
     def should_log_rejection(self, source: str) -> bool:
-        """Count a rejected event against its source's limit; return True if it may be logged."""
+        """Count a rejected event against its source's limit; return True if it should be logged."""
         return not self._charge(self._get_bucket(source), 1, f"rejected events of {source}")
 
     def _get_bucket(self, sender: str) -> _TokenBucket:
-        """Return a sender's bucket or a new full bucket, evicting the least recently used."""
+        """Return a sender's bucket. An unknown sender gets a new, full bucket.
+
+        If there are too many buckets, the least recently used bucket is deleted.
+        """
         bucket = self._buckets.pop(sender, None) or _TokenBucket(BUCKET_CAPACITY, self.clock())
         if len(self._buckets) >= MAX_BUCKETS:
             del self._buckets[next(iter(self._buckets))]
@@ -130,6 +137,7 @@ class ReportLimiter:
         if balance >= 0.0:
             return False
         bucket.drop_count += 1
+        # Log the drops if the log interval has passed, or if the clock has stepped backward.
         if not 0 <= now_ms - bucket.logged_at_ms < DROP_LOG_INTERVAL_MS:
             limit = f"more than {TOKENS_PER_SECOND:g} a second"
             self.log_rejection(
@@ -185,13 +193,14 @@ class DescribeBackoff:
     _lookups: dict[str, _Lookup] = field(default_factory=dict)
 
     def may_refresh(self, report: NodeReport, now_ms: int) -> bool:
-        """Return True if a registered node may be looked up in EC2 again.
+        """Return True if the backoff allows another EC2 lookup of a registered node.
 
-        The delay doubles even after a successful lookup, so a node cannot bypass the backoff by
-        changing its incarnation. A long delay is harmless, because the reconciler function also
-        refreshes every node once a minute.
+        A new incarnation triggers a lookup, so a node could cause endless lookups by changing its
+        incarnation. To prevent that, the delay doubles even after a successful lookup. A long delay
+        is harmless, because the reconciler function also refreshes every node once a minute.
         """
         last = self._lookups.get(report.instance_id)
+        # A negative elapsed time means that the clock has stepped backward, which ends the delay.
         return last is None or not 0 <= now_ms - last.started_at_ms < last.backoff_ms
 
     def begin_lookup(self, report: NodeReport, now_ms: int) -> None:
@@ -202,8 +211,8 @@ class DescribeBackoff:
         IP until it is registered.
 
         Raises:
-            ReportRejected: The delay has not passed. The error is the previous lookup's rejection,
-                or has the reason `describe_backoff` if there was no rejection.
+            ReportRejected: The delay has not passed. If the previous lookup led to a rejection,
+                that rejection is raised again. Otherwise the reason is `describe_backoff`.
         """
         instance_id = report.instance_id
         last = self._lookups.get(instance_id)
@@ -222,7 +231,8 @@ class DescribeBackoff:
     def record_lookup(self, report: NodeReport, now_ms: int) -> None:
         """Record the start of a lookup, and set the delay before the next lookup.
 
-        The delay doubles if the previous lookup was recent and got a response. Otherwise it resets.
+        The delay doubles if the previous lookup was recent and got a response. Otherwise the delay
+        returns to `MIN_BACKOFF_MS`.
         """
         last = self._lookups.pop(report.instance_id, None)
         backoff_ms = MIN_BACKOFF_MS

@@ -7,6 +7,9 @@ performs no I/O.
 
 A problem is *flapping* if it keeps clearing and returning. A *failover request* is an operator's
 request to move the service. The *holder* is the node that a floating IP is assigned to.
+
+An alert is *open* from its first notification until it is resolved. `AlertState.notified_severity`
+is "" unless the alert is open, and `AlertState.cleared_at_ms` is 0 while the problem exists.
 """
 
 from __future__ import annotations
@@ -23,7 +26,10 @@ from eip_arbiter.text import format_duration, format_time
 PLANNED_KINDS = ("pause", "failover-pending")
 """The kinds of problems that are never alerted, because an operator caused them on purpose."""
 RECOVERY_ACTIONS = ("failover", "resume")
-"""The actions that can end an outage. An open alert is sent again when one becomes possible."""
+"""The operator actions that can end an outage.
+
+An open alert is sent again when its remediation changes from another action to one of these.
+"""
 FLAP_THRESHOLD = 3
 """The number of occurrences, each within an hour of the last, that mark a problem as flapping.
 
@@ -52,15 +58,16 @@ def update_alerts(
     undetectable = _find_undetectable_problems(cluster)
     for key, alert in last_check.alerts.items():
         if key not in updates:
-            # An alert stays open if its problem may still exist but cannot be detected now. The
-            # exception is an unconfirmed outage, which only means that no node is reporting and
-            # therefore ends as soon as any node reports.
-            may_persist = key in undetectable or alert.problem.kind in undetectable
-            if alert.notified_severity and may_persist and not alert.problem.is_unconfirmed:
+            # This check did not find the problem. The alert still stays open if the problem cannot
+            # be detected now. The exception is an unconfirmed outage, which only means that no node
+            # is reporting. Such an outage ends as soon as any node reports.
+            might_persist = key in undetectable or alert.problem.kind in undetectable
+            if alert.notified_severity and might_persist and not alert.problem.is_unconfirmed:
                 updates[key] = alert, None
             else:
                 updates[key] = _update_cleared_problem(alert, cluster, now_ms)
-    # The state of a cleared problem is kept for an hour in order to detect flapping.
+    # Drop the state of a closed alert once its problem has been clear for an hour. Until then, the
+    # state is needed to detect flapping.
     alerts = {
         key: alert
         for key, (alert, _) in updates.items()
@@ -72,8 +79,9 @@ def update_alerts(
 def restore_unsent(key: str, alerts: dict[str, AlertState], last_check: CheckResult) -> AlertState:
     """Return the alert state to store if the notification for problem `key` could not be sent.
 
-    The result is the state from the last check or, for a new problem, its state in `alerts` marked
-    as not notified. The next check then produces the notification again.
+    The result is normally the alert's state from the last check. A new problem has no such state,
+    so the result is then its state in `alerts`, marked as not notified. In both cases, the next
+    check produces the notification again.
     """
     previous = last_check.alerts.get(key)
     return previous or replace(alerts[key], notified_severity="", notified_at_ms=0)
@@ -84,12 +92,14 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
     undetectable = set[str]()
     for health in cluster.addresses:
         context = health.context
+        # The address is not ready for automatic failover, so an earlier problem might persist.
         if health.readiness.verdict != "yes":
             undetectable.add("failover")
-        # Some of these problems are suppressed while an operator's failover request is pending.
+        # A pending failover request suppresses some problems of the kinds "node" and "failover".
         if context.request_address.request:
             undetectable |= {"node", "failover"}
-        # Detecting these problems depends on reports from the node that holds the IP.
+        # The following problems are detected from the holder's reports, so they are undetectable if
+        # there is no holder or the holder is unreachable.
         if context.holder is None or unreachable_reason(context, context.holder):
             undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
             undetectable.add(f"{cluster.cluster_id}/{context.address.resource}/down")
@@ -104,14 +114,17 @@ def _update_active_problem(
     `previous` is the state from the last check, or None for a new problem. `has_request` is True if
     an operator's failover request is pending in the cluster.
     """
-    # The brief outage during a requested failover is expected, so it does not count as flapping.
     is_new = previous is None or previous.cleared_at_ms > 0
     alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
+    # Count a new occurrence for flap detection, with two exceptions. A problem with a `cause` is
+    # only the effect of another problem. A brief outage during a requested failover is expected.
     if is_new and not (problem.cause or has_request):
         alert = replace(alert, count=alert.count + 1)
-    # A problem that is only the effect of another problem must not preserve an old flap count.
+    # While the problem is only an effect and has no open alert, reset its count. Otherwise an old
+    # count would survive for as long as the cause does, and later mark the problem as flapping.
     if problem.cause and not alert.notified_severity:
         alert = replace(alert, count=0)
+    # An operator has silenced the problem, so close its open alert.
     if problem.silenced_until_ms and alert.notified_severity:
         until = format_time(problem.silenced_until_ms)
         message = f"Silenced until {until} (not resolved): {problem.message}"
@@ -123,6 +136,7 @@ def _update_active_problem(
     is_flapping = alert.count >= FLAP_THRESHOLD
     if previous and alert.notified_severity:
         # The alert is already open, so it is sent again only if the situation has changed.
+        # `SEVERITIES` lists the most severe level first.
         is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
         is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
         was_recoverable = previous.problem.remediation["action"] in RECOVERY_ACTIONS
@@ -149,8 +163,8 @@ def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: i
     alert = replace(alert, cleared_at_ms=alert.cleared_at_ms or now_ms)
     is_flapping = alert.count >= FLAP_THRESHOLD
     is_removed = cluster.state and cluster.state.is_empty
-    may_return = is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS
-    if not alert.notified_severity or (may_return and not is_removed):
+    might_return = is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS
+    if not alert.notified_severity or (might_return and not is_removed):
         return alert, None
     duration = format_duration(alert.cleared_at_ms - alert.problem.since_ms)
     summary = f"occurred {alert.count} times" if is_flapping else f"lasted about {duration}"

@@ -13,6 +13,7 @@ Terms used in this module:
   is a counter that increases with each assignment.
 - A node *claims* an address by reporting that Pacemaker wants the address on that node.
 - *Drift* means that EC2 has an address somewhere other than on its holder.
+- A *run* is one invocation of the reconciler.
 - A *dry run* is an EC2 call with `DryRun=true`, which checks permissions and changes nothing.
 - A *silence* is an operator's request to suppress the alerts about a problem.
 """
@@ -63,9 +64,9 @@ from eip_arbiter.text import format_duration
 MINUTE_MS = 60_000
 """One minute, which is the interval between two runs."""
 RUN_TIME_LIMIT_MS = 40_000
-"""How long into a run a cluster check may still start, so that the function does not time out."""
+"""The time into a run after which no cluster check starts, so that the run does not time out."""
 DRY_RUN_TIME_LIMIT_MS = 28_000
-"""How long into a run a dry run may still start.
+"""The time into a run after which no dry run starts.
 
 A dry run can take as long as a real move, and the other checks have priority.
 """
@@ -79,7 +80,11 @@ https://docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
 DRY_RUN_CLUSTERS_PER_MINUTE = DRY_RUNS_PER_MINUTE // 2
 """How many clusters get dry runs in one run. This allows two dry runs per cluster on average."""
 STUCK_MOVE_AGE_MS = 10 * MINUTE_MS
-"""The age at which an unfinished move stops suspending the dry runs of all clusters."""
+"""The age at which an unfinished move counts as stuck.
+
+A move in progress suspends the dry runs of all clusters. A stuck move does not, unless EC2 is
+throttling it.
+"""
 MAX_RUN_GAP_MS = 150_000
 """The longest tolerated time between two runs. A longer gap means that several runs were missed."""
 
@@ -107,7 +112,10 @@ class RegionTags:
 
     @cached_property
     def owners(self) -> Mapping[str, str]:
-        """Return the cluster that each address is tagged for, by allocation ID without suffix."""
+        """Return the cluster that each address is tagged for, by allocation ID.
+
+        The IDs of overlay IPs are given without their "=<cluster ID>" suffix.
+        """
         clusters = self.addresses.clusters if self.addresses else {}
         return {
             _strip_cluster_suffix(allocation_id): cluster_id
@@ -158,8 +166,8 @@ def sync_with_tags(
         discovery: Writes the changes.
 
     Returns:
-        The newest state, and one message for each tag that was not applied. None replaces the
-        messages if an EC2 error prevented the comparison.
+        A tuple. The first element is the newest state. The second element has one message for each
+        tag that was not applied, and is None if an EC2 error prevented the comparison.
     """
     try:
         if tags.instances is not None:
@@ -181,8 +189,8 @@ def describe_wrong_location(context: RuleContext, associations: Associations) ->
     The result completes the phrase "EC2 showed it ...", for example with "on eni-0abc" or "as
     unassigned". It is "" shortly after a change, because EC2's Describe calls lag behind.
 
-    During a move, the address counts as misplaced only if it has already reached the target
-    although the move is on hold because the target is not running the service.
+    During a move, the address counts as misplaced in only one case: the move is on hold because its
+    target is not running the service, but EC2 already has the address on that target.
     """
     address, holder, index = context.address, context.holder, context.address.private_ip_index
     has_just_changed = context.now_ms - address.changed_at_ms < DESCRIBE_LAG_MS
@@ -212,16 +220,19 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
         The newest state.
     """
     for resource in state.addresses:
-        address = state.addresses[resource]  # An earlier repair may have replaced `state`.
+        address = state.addresses[resource]  # An earlier repair might have replaced `state`.
         context = RuleContext(state, address, arbiter.policy, arbiter.clock())
         location = describe_wrong_location(context, associations)
         if not location or not context.holder or context.is_moving:
             continue
+        # Leave the address alone if an operator has paused the cluster, or if another resource
+        # agent, such as awseip, might be moving the address on purpose.
         if context.is_paused or is_moved_externally(context.holder, resource):
             continue
         actual = associations.get(address.allocation_id)
         is_on_holder = actual and actual.interface_id == context.holder.interface_id
         is_overlay_ip = address.private_ip_index is None
+        # A misplaced address that is on the holder's interface has the wrong private IP.
         if is_on_holder or (is_overlay_ip and context.is_claiming(context.holder)):
             state = arbiter.restore_address(state, resource, f"EC2 showed it {location}")
     return state
@@ -243,11 +254,14 @@ def _dry_run_move(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
 
 
 def find_accepted_node(context: RuleContext, ec2: Ec2Reader) -> str | None:
-    """Return the ID of a node that EC2 denied the address earlier but would accept now, or None.
+    """Find a node to which EC2 denied a move earlier but would allow a move now.
 
-    This applies only while EC2 is denying the move to the current holder. If a dry run for the
-    holder succeeds, dry runs do not detect the cause of the denial, so they prove nothing about the
-    other nodes either.
+    The search is made only while EC2 is also denying the move to the current holder. The holder
+    gets the first dry run. If that dry run succeeds although the real move is denied, dry runs
+    cannot detect this kind of denial, so they prove nothing about the other nodes either.
+
+    Returns:
+        The node's instance ID. None if there is no such node or the dry runs were inconclusive.
     """
     address, nodes = context.address, context.state.nodes
     denied_ids = [
@@ -256,6 +270,7 @@ def find_accepted_node(context: RuleContext, ec2: Ec2Reader) -> str | None:
     if not (denied_ids and address.is_denied and context.holder):
         return None
     try:
+        # `_dry_run_move` returns an error code, so `not` means that EC2 would allow the move.
         if not _dry_run_move(ec2, address, context.holder):
             return None
         return next(
@@ -268,9 +283,12 @@ def find_accepted_node(context: RuleContext, ec2: Ec2Reader) -> str | None:
 def lift_denial(arbiter: Arbiter, context: RuleContext, instance_id: str) -> None:
     """Allow a node that EC2 denied earlier to claim the address again, by deleting the denial.
 
-    The state is read again because the denied move is retried every 2 s and each retry changes the
-    state, so a commit based on the state from before the dry runs would often conflict. The change
-    is recorded under R031, the rule that retries unfinished moves.
+    The denial is stored as the arbiter's reply to the node's claim, in `Address.replies`.
+
+    The state in `context` was read before the dry runs and is probably outdated, because the denied
+    move is retried every 2 s and each retry changes the state. A commit based on that state would
+    often conflict, so the state is read again. The history entry names R031, the rule that retries
+    unfinished moves.
     """
     state = arbiter.store.read(context.state.cluster_id)
     address = state.addresses.get(context.address.resource) if state else None
@@ -278,6 +296,7 @@ def lift_denial(arbiter: Arbiter, context: RuleContext, instance_id: str) -> Non
         return
     replies = {id_: reply for id_, reply in address.replies.items() if id_ != instance_id}
     message = f"EC2 would now allow moving {address.ip} to {context.node_name(instance_id)}"
+    # The empty read set means that this update does not depend on any node's report.
     arbiter.commit(state, address, Update("R031", message, (), replies, address.request))
 
 
@@ -290,7 +309,7 @@ class DryRunBudget:
     Attributes:
         ec2: Makes the dry runs.
         remaining: How many more EC2 calls are allowed.
-        has_time: Returns True while another dry run may start.
+        has_time: Returns True while there is time to start another dry run.
         error_code: Why the dry runs were aborted, or "" if they were not.
     """
 
@@ -330,16 +349,17 @@ class DryRunBudget:
         return None if findings == Ec2Findings() else replace(findings, at_ms=context.now_ms)
 
     def _make_dry_runs(self, address: Address, nodes: list[Node]) -> dict[str, str | None]:
-        """Dry-run a move to each node, unless the budget is too small for all of them.
+        """Dry-run a move to each node. If too few calls remain for all nodes, test none.
 
         Returns:
-            EC2's error code, or None for success, by instance ID. Untested nodes are omitted.
+            The result for each tested node, by instance ID. A result is EC2's error code, or None
+            if EC2 would allow the move.
         """
         error_codes = {}
         # An Elastic IP takes one call. An overlay IP takes one call for each of the route tables
         # that its allocation ID lists.
         calls_per_node = len(address.allocation_id.split(","))
-        for node in nodes if self.remaining >= len(nodes) * calls_per_node else ():
+        for node in nodes if self.remaining >= (len(nodes) * calls_per_node) else ():
             self.remaining -= calls_per_node
             try:
                 if not self.has_time():
@@ -359,7 +379,7 @@ class CheckStore(FleetReader, Protocol):
     """Stores the data that the reconciler keeps between runs."""
 
     def record_run(self, at_ms: int) -> int:
-        """Store the time of this run, and return the time of the previous run, or 0 if none."""
+        """Store the time of this run, and return the previous run's time (0 on the first run)."""
 
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         """Store the IDs of all clusters, so that a cluster that loses its tags is still checked."""
@@ -410,7 +430,9 @@ class Reconciler:
         """
         arbiter, start_ms = self.arbiter, self.arbiter.clock()
         gap_ms = start_ms - (self.fleet_store.record_run(start_ms) or start_ms)
-        # The heartbeat is sent first, so that it arrives at the same second of each minute.
+        # An external monitor can use the heartbeat event to detect that the reconciler has stopped.
+        # The event is sent before the checks, whose duration varies, so that it arrives at the same
+        # second of each minute. "quiet" keeps the event from being emailed.
         arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": start_ms, "quiet": True}))
         arbiter.notifier.flush()
         tags = read_tags(self.ec2, arbiter.telemetry)
@@ -433,6 +455,7 @@ class Reconciler:
                 )
                 break
             try:
+                # `pending` counts down, so only the last clusters in the order get dry runs.
                 checked += run.check(record, with_dry_runs=pending <= DRY_RUN_CLUSTERS_PER_MINUTE)
             except Exception as error:  # noqa: BLE001 - raised after the other clusters are checked
                 unchecked += 1
@@ -445,7 +468,8 @@ class Reconciler:
         if current_ids != known_ids:
             self.fleet_store.save_cluster_ids(current_ids)
         counts = Counter(health.severity for health in checked)
-        # Without the tags, no cluster was checked fully, and there may be clusters not yet known.
+        # If the tag scan failed, no cluster was checked fully, so all count as unchecked. The count
+        # is at least 1, because the scan might have missed a cluster that is not known yet.
         unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
         self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
         if errors or tags.error:
@@ -463,8 +487,8 @@ class _Run:
         tags: The tags that were read at the start of the run.
         gap_ms: The time since the previous run, or 0 for the first run.
         budget: The dry runs that remain for this run.
-        retired_ids: The clusters found to have no address, no problem and no alert to resolve.
-            Later runs skip these clusters until an address is tagged for them again.
+        retired_ids: The clusters that have no address, no problem and no open alert. Later runs
+            skip these clusters until an address is tagged for them again.
     """
 
     reconciler: Reconciler
@@ -490,15 +514,17 @@ class _Run:
         if state is None:
             return []
         if state.is_empty:
-            # Skip the tag sync, because stale tags from EC2 must not restore a removed cluster.
+            # The cluster has no nodes and no addresses, usually because it was removed. EC2 might
+            # still return its old tags, and a tag sync would then restore it, so skip the sync.
             result = CheckResult(alerts=previous.alerts)
         else:
             state, result = self._reconcile_with_ec2(state, previous, with_dry_runs=with_dry_runs)
         checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
         health = checker.check_cluster(state, result)
         result = self._send_alerts(health, state, result)
-        # The result is saved at every check while a problem is open, so that the number of writes
-        # does not depend on whether the wording of the problem's message has changed.
+        # Save the result if it has changed, and at every check while a problem is open. The second
+        # condition keeps the number of writes predictable: otherwise that number would depend on
+        # how often the wording of a problem's message changes.
         if health.problems or result != previous:
             fleet_store.save_check(state.cluster_id, result)
         has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
@@ -548,8 +574,9 @@ class _Run:
         alerts, notifications = update_alerts(health, result, now_ms)
         messages = []
         if self.gap_ms > MAX_RUN_GAP_MS:
-            # The control plane itself was down, so it may not have received the nodes' reports yet.
-            # Send no alerts in this run, because healthy nodes could appear to be unreachable.
+            # Several runs were missed, so the control plane (the Lambda functions and their table)
+            # was probably down. The nodes' latest reports might not have arrived yet, and healthy
+            # nodes would then appear to be unreachable. So send no alerts in this run.
             alerts, notifications = dict(result.alerts), []
             duration = format_duration(self.gap_ms)
             messages = [f"The control plane was unavailable for up to {duration}."]
@@ -560,8 +587,9 @@ class _Run:
                 messages.append(f"{detail['message']} {detail['details']}".rstrip())
             else:
                 alerts[detail["key"]] = restore_unsent(detail["key"], alerts, result)
-        # End the silence of an outage that is over, so that it does not hide the next outage.
-        if ended := {key: 0 for key in result.silences.keys() - alerts if key.endswith("/down")}:
+        # End the silence of an outage that is over, so that it does not hide the next outage. The
+        # key of an outage ends in "/down", and an end time of 0 ends the silence.
+        if ended := {key: 0 for key in (result.silences.keys() - alerts) if key.endswith("/down")}:
             self.reconciler.fleet_store.save_silences(state.cluster_id, ended)
         entries = []
         for offset_ms, message in enumerate(messages):
@@ -577,24 +605,32 @@ class _Run:
 def _rotate_clusters(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
     """Return all cluster IDs in the order of this minute's checks. The order rotates each minute.
 
-    Only the last `DRY_RUN_CLUSTERS_PER_MINUTE` clusters get dry runs. They come last because by
-    then the run knows whether one of the earlier clusters has a move in progress.
+    Only the last `DRY_RUN_CLUSTERS_PER_MINUTE` clusters in the order get dry runs. Dry runs must
+    not use up EC2's request quota while a real move needs it. By the end of the order, the run has
+    checked the other clusters and knows whether any of them has a move in progress.
 
-    The budget may run out before all of those clusters are tested, so every cluster must sometimes
-    be the first of them. A step that is coprime with the number of clusters guarantees that.
+    `DryRunBudget` allows `DRY_RUNS_PER_MINUTE` dry runs, which might be too few for all of these
+    last clusters. The first cluster of that group has the best chance of being tested, so every
+    cluster must get that position sometimes. The order therefore shifts by `step` positions each
+    minute.
     """
-    ordered = sorted(cluster_ids)
-    count = len(ordered) or 1
-    step = next(step for step in range(DRY_RUN_CLUSTERS_PER_MINUTE, 0, -1) if gcd(step, count) == 1)
-    start = now_ms // MINUTE_MS * step % count
-    return [*ordered[start:], *ordered[:start]]
+    sorted_ids = sorted(cluster_ids)
+    cluster_count = len(sorted_ids) or 1  # Avoid a division by zero if there are no clusters.
+    # A step of one whole group would give dry runs to new clusters each minute. However, a step
+    # that shares a factor with the number of clusters never reaches some positions. So use the
+    # largest step, up to the group size, that shares no factor with that number.
+    step = next(
+        size for size in range(DRY_RUN_CLUSTERS_PER_MINUTE, 0, -1) if gcd(size, cluster_count) == 1
+    )
+    start = ((now_ms // MINUTE_MS) * step) % cluster_count
+    return [*sorted_ids[start:], *sorted_ids[:start]]
 
 
 def _has_active_move(state: ClusterState, policy: Policy, now_ms: int) -> bool:
-    """Return True if the cluster has a move in progress that may need EC2's request quota now.
+    """Return True if the cluster has a move in progress that might need EC2's request quota now.
 
-    A move that is on hold does not count. A move that has been stuck for a long time counts only if
-    EC2 is throttling it.
+    A move does not count while it is on hold because its target is not running the service. A move
+    that is older than `STUCK_MOVE_AGE_MS` counts only if EC2 is throttling it.
     """
     return any(
         address.phase is Phase.MOVING
