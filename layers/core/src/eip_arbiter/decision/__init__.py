@@ -32,9 +32,11 @@ def decide(state: ClusterState, resource: str, policy: Policy, now_ms: int) -> D
         now_ms: The arbiter's current time, in milliseconds since the epoch.
 
     Returns:
-        The decision of the first rule that applies. If that rule changes nothing but a reply to a
-            node has to change, the result is an `Update` with the new replies.
+        The decision of the first rule that applies, with one exception. The arbiter stores a reply
+            (proceed, wait or give up) for each node that is waiting for the IP. If the rule returns
+            `Keep` and one of those replies has to change, the result is an `Update` instead.
     """
     context = RuleContext(state, state.addresses[resource], policy, now_ms)
     decision = evaluate_rules(RULES, context)
+    # `Keep` writes nothing, so it has to become an `Update` if there are new replies to store.
     return update_replies(context, decision) if isinstance(decision, Keep) else decision

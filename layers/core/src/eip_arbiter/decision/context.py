@@ -14,6 +14,9 @@ Terms:
 - A *failover request* is an operator's preference for one target node.
 - A *joining* node reports that it has been in a Corosync membership with a member of the cluster,
   but no member has confirmed that yet.
+- A *standby node* is a node other than the holder. It is unrelated to Pacemaker's standby mode.
+- An *unverified instance* has the cluster's tag but was never seen in the Corosync membership.
+- A *resource group* is a set of Pacemaker resources that always run on the same node.
 
 Methods whose names end in `_reason` return a phrase that follows a node's name in a message, such
 as "is in standby mode".
@@ -88,10 +91,11 @@ class RuleContext:
         return tuple(sorted(claiming, key=self._rank))
 
     def _is_contesting_grant(self, node: Node) -> bool:
-        """Return True if the node has reported since the current grant that it awaits the IP.
+        """Return True if the node has reported, after the IP's last change, that it awaits the IP.
 
-        Without this check, the last report of a previous holder that died, even a report that
-        EventBridge delivers late, would look like a split-brain or would take the IP back.
+        A previous holder that died leaves behind a last report that claims the IP. EventBridge
+        might even deliver that report after the failover. Without this check, the old claim would
+        look like a split-brain or would take the IP back.
         """
         report = node.report
         return (
@@ -104,10 +108,11 @@ class RuleContext:
     def best_claimant(self) -> Node | None:
         """Return the eligible claimant that would get the IP, or None if there is none.
 
-        A node to which the resource group is already moving comes first. Otherwise the order of
-        `claimants` decides.
+        A claimant that got the latest grant in the IP's resource group comes first, because the
+        group is already moving to that node. Otherwise the order of `claimants` decides.
         """
         eligible = [node for node in self.claimants if not self.ineligible_reason(node)]
+        # False sorts before True, and `min` returns the first of several equal nodes.
         return min(eligible, key=lambda node: not self.has_latest_group_grant(node), default=None)
 
     @property
@@ -121,18 +126,22 @@ class RuleContext:
         """Return all floating IPs in the same Pacemaker resource group, including this IP.
 
         The holder's report defines the group, because a claimant could otherwise invent a group in
-        order to take another node's IP. Other nodes' reports are used only if the holder's
-        Pacemaker is offline. Such a holder may not know the group, and has released all of its IPs
-        anyway.
+        order to take another node's IP.
+
+        Other nodes' reports are used only if the holder's Pacemaker is offline. Such a holder might
+        not know the group. It has also stopped serving all of its IPs, so an invented group does no
+        harm.
         """
         reports = [self._holder_report]
         if self._holder_report and self._holder_report.pacemaker_state == "offline":
             reports += [node.report for node in self.state.verified_nodes.values()]
         addresses = self.state.addresses
-        for states in (report.resources for report in reports if report):
-            resource_state = states.get(self.address.resource)
+        for resources in (report.resources for report in reports if report):
+            resource_state = resources.get(self.address.resource)
             if resource_state and resource_state.group:
-                members = (name for name in states if states[name].group == resource_state.group)
+                members = (
+                    name for name in resources if resources[name].group == resource_state.group
+                )
                 return tuple(addresses[name] for name in members if name in addresses)
         return (self.address,)
 
@@ -142,7 +151,11 @@ class RuleContext:
 
     @cached_property
     def request_address(self) -> Address:
-        """Return the address that stores the group's failover request, or else this address."""
+        """Return the IP of the resource group on which the group's failover request is stored.
+
+        A request covers the whole group but is stored on only one IP. If no request is pending,
+        return this context's own IP.
+        """
         return next((address for address in self.group if address.request), self.address)
 
     def request_for(self, node: Node) -> FailoverRequest | None:
@@ -152,15 +165,21 @@ class RuleContext:
 
     def has_latest_group_grant(self, node: Node) -> bool:
         """Return True if the node got the group's most recent grant and still claims that IP."""
-        latest = max(self.address, *self.group, key=lambda a: a.granted_at_ms or a.changed_at_ms)
-        return latest.holder == node.instance_id and liveness.has_claimed(node, latest.resource)
+        # `granted_at_ms` is 0 if no grant time is stored. The IP's last change is used then.
+        latest_granted = max(
+            self.address, *self.group, key=lambda ip: ip.granted_at_ms or ip.changed_at_ms
+        )
+        return latest_granted.holder == node.instance_id and liveness.has_claimed(
+            node, latest_granted.resource
+        )
 
     def ineligible_reason(self, node: Node) -> str | None:
-        """Return why the automatic rules must not grant the IP to the node, or None if they may."""
+        """Return why the node is barred from getting the IP automatically, or None if it is not."""
         if node.instance_id not in self.state.verified_nodes:
             return "has never joined the cluster in Corosync"
-        # Any instance could report that it has joined. An available standby node would confirm a
-        # real newcomer, and can take over in its place.
+        # A joining node could be lying, because any instance can report that it has joined. If the
+        # node had really joined, an available standby node would confirm that. So while such a
+        # standby node exists to take over instead, the joining node is excluded.
         nodes = self.state.verified_nodes.values()
         if self._is_joining(node) and any(map(self._is_available_standby, nodes)):
             return "reports that it joined the cluster, but no member has confirmed that"
@@ -173,18 +192,26 @@ class RuleContext:
         )
 
     def displaced_elastic_ip(self, node: Node) -> str | None:
-        """Return the node's own Elastic IP that EC2 would disassociate to make room, or None."""
+        """Return the Elastic IP that the node would lose by getting the floating IP.
+
+        EC2 allows one Elastic IP per private IP, so the floating IP replaces any Elastic IP of the
+        node's own on the same private IP. Return None if the node would lose nothing.
+        """
         return node.displaced_elastic_ip(self.address.private_ip_index)
 
     def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, int, str]:
         """Return the sort key of a claimant. The claimant with the lowest key is the best.
 
-        In order of importance, a claimant is better if it has quorum, would not lose an Elastic IP
-        of its own, sees more members, already has an IP that has no holder, has a higher priority,
-        and claimed earlier. The instance ID breaks ties.
+        These criteria make a claimant better, in order of importance:
 
-        A node that would lose its own Elastic IP is ranked low but not excluded, because an outage
-        of the service is worse than the loss of that Elastic IP.
+        - It has quorum.
+        - It would not lose an Elastic IP of its own. Such a loss lowers the rank but does not
+          exclude the node, because an outage of the service would be worse.
+        - It sees more cluster members.
+        - The IP has no holder yet and is already on the claimant's network interface.
+        - It has a higher priority.
+        - It claimed the IP earlier.
+        - It has the lower instance ID. This only breaks ties.
         """
         report = node.report
         if report is None:
@@ -192,11 +219,15 @@ class RuleContext:
         first_claimed_ms = report.received_at_ms - report.resources[self.address.resource].for_ms
         has_ip = self.address.holder is None and node.interface_id == self.address.interface_id
         loses_own_ip = self.displaced_elastic_ip(node) is not None
+        # False sorts before True, and negating a number puts the highest value first.
         primary_keys = (not report.quorate, loses_own_ip, -len(report.members))
         return (*primary_keys, not has_ip, -node.priority, first_claimed_ms, node.instance_id)
 
     def resource_state(self, node: Node) -> str:
-        """Return the resource's state in the node's last report, or "unknown" if it has none."""
+        """Return the state of the IP's resource in the node's last report, such as "started".
+
+        Return "unknown" if the node has not reported on the resource.
+        """
         return liveness.get_resource_state(node, self.address.resource)
 
     def is_fresh(self, node: Node) -> bool:
@@ -208,7 +239,11 @@ class RuleContext:
         return self.is_fresh(node) and liveness.has_claimed(node, self.address.resource)
 
     def unsuitable_reason(self, node: Node) -> str | None:
-        """Return why the node is ineligible or would lose its own Elastic IP, or else None."""
+        """Return why the node is a bad target for the IP, or None if it is a good target.
+
+        A node is a bad target if it would lose an Elastic IP of its own, or if `ineligible_reason`
+        excludes it.
+        """
         own_ip = self.displaced_elastic_ip(node)
         return f"would lose its own Elastic IP {own_ip}" if own_ip else self.ineligible_reason(node)
 
@@ -236,7 +271,11 @@ class RuleContext:
 
     @cached_property
     def holder_release_reason(self) -> str | None:
-        """Return how the holder's last report released the IP, or None if it did not."""
+        """Return why the holder is not serving the IP, according to the holder's last report.
+
+        Such a report is said to *release* the IP. Return None if there is no holder or if its last
+        report is not a release.
+        """
         return liveness.release_reason(self.holder, self.address.resource) if self.holder else None
 
     def has_sole_quorum(self, claimant: Node) -> bool:
@@ -247,11 +286,12 @@ class RuleContext:
         report, holder_report = claimant.report, self._holder_report
         if not report or not holder_report or report.quorum_mode not in EXCLUSIVE_QUORUM_MODES:
             return False
-        # If the claimant sees the holder, the partition has healed, and the holder's report of no
-        # quorum may be out of date.
+        # The two nodes must still be partitioned. If the claimant sees the holder, the partition
+        # has healed, and the holder might have regained quorum since its last report.
         is_partitioned = holder_report.node_name not in report.members
-        # The quorum of a node that is still joining is not meaningful. A Pacemaker that has just
-        # started reports no quorum even if Corosync has quorum.
+        # Do not compare quorum while either node is still joining. A holder whose Pacemaker has
+        # just started ("pending") reports no quorum even if Corosync has quorum. A joining claimant
+        # is not yet confirmed as a member, so its quorum proves nothing.
         is_joining = holder_report.pacemaker_state == "pending" or self._is_joining(claimant)
         return is_partitioned and report.quorate and not holder_report.quorate and not is_joining
 
@@ -259,7 +299,8 @@ class RuleContext:
     def challenge_opened_at_ms(self) -> int | None:
         """Return when the challenge of the holder opened, or None if there is no challenge.
 
-        The earliest challenge by any node counts, but it never predates the IP's last change.
+        If several nodes challenge the holder, the earliest challenge counts. The result is never
+        earlier than the IP's last change, so that a new holder gets its full time to respond.
         """
         start_times = [
             start_ms
@@ -272,30 +313,36 @@ class RuleContext:
     def _challenge_start_ms(self, node: Node) -> int | None:
         """Return when the node began to challenge the holder, or None if it is not challenging.
 
-        `challenge_since_ms` is the arbiter's own record of when the node began to suspect any peer
-        or to wait for any IP. The durations that the node reports for this holder and this IP can
-        only make the result later, because a challenge that began for another reason must not
-        shorten the holder's time to respond.
+        There are two sources for this time, and the later one is used:
+
+        - The arbiter records in `Node.challenge_since_ms` when the node began to suspect any peer
+          or to wait for any IP. That time might concern another peer or another IP. Used alone, it
+          could shorten this holder's time to respond.
+        - The node reports for how long it has suspected this holder or waited for this IP.
         """
         report = node.report
         if report is None or node.challenge_since_ms is None or not self.is_fresh(node):
             return None
-        durations = []
+        durations_ms = []
         if self.holder and self.holder.name in report.suspects:
-            durations.append(report.suspects[self.holder.name])
+            durations_ms.append(report.suspects[self.holder.name])
         if self.address.resource in report.awaiting and self.is_claiming(node):
-            durations.append(report.resources[self.address.resource].for_ms)
-        if not durations:
+            durations_ms.append(report.resources[self.address.resource].for_ms)
+        if not durations_ms:
             return None
-        return max(node.challenge_since_ms, report.received_at_ms - max(durations))
+        return max(node.challenge_since_ms, report.received_at_ms - max(durations_ms))
 
     @cached_property
     def silence_since_ms(self) -> int:
         """Return the time from which the holder's silence is measured.
 
-        That is the latest of the holder's last claim or release, the opening of the challenge, and
-        the IP's last change. Other reports do not count, so a holder that omits the resource or
-        cannot read its Pacemaker state is treated like a holder that sends no reports.
+        That is the latest of three times: the holder's last claim or release of the IP, the opening
+        of the challenge, and the IP's last change. A release is a report that the holder is not
+        serving.
+
+        A report that is neither a claim nor a release does not end the silence. So a holder that
+        omits the resource or cannot read its Pacemaker state is treated like a holder that sends no
+        reports.
         """
         holder, resource = self.holder, self.address.resource
         reported_at_ms = liveness.resource_reported_at_ms(holder, resource) if holder else 0
@@ -304,9 +351,12 @@ class RuleContext:
     def holder_silence_ms(self, claimant: Node) -> int:
         """Return how long the holder had been silent when the claimant sent its last report.
 
-        The silence is not measured up to the current time. EventBridge may have delayed the claim,
-        and a newer report that withdraws the claim may not have arrived. Time during which a recent
-        move may have disconnected the holder from AWS does not count, so the result can be
+        The silence is measured up to the claim and not up to the current time. EventBridge might
+        have delayed the claim, and the claimant might have withdrawn it in a report that has not
+        arrived yet. The claim therefore proves nothing about the time after it was sent.
+
+        Moving an IP to a node can interrupt the node's connection to AWS. After such a move, the
+        silence starts only when the holder's time to reconnect ends. Until then, the result is
         negative.
         """
         claimed_at_ms = claimant.report.sent_at_ms if claimant.report else 0
@@ -320,17 +370,21 @@ class RuleContext:
         return self.holder_silence_ms(claimant) >= self.allowed_silence_ms(claimant)
 
     def allowed_silence_ms(self, claimant: Node) -> int:
-        """Return how long the holder may be silent before it loses the IP to the claimant.
+        """Return how long the holder is allowed to be silent before the claimant gets the IP.
 
-        If the holder must have noticed the same partition as the claimant, it reports every second,
-        so the short challenge timeout applies. That timeout is doubled for a claimant in a minority
-        partition, because the minority should lose and perhaps only the holder's reports were lost.
+        The limit depends on how often a live holder would be reporting:
 
-        In all other cases, the holder may not know about the problem and may be reporting at the
-        steady-state interval, so it has until its own report deadline. This applies if the claimant
-        still sees the holder, if the holder never saw the claimant, or if no challenge is open yet.
+        - A node that notices a partition reports every second. So if a challenge is open and the
+          holder must have noticed the partition, the limit is `Policy.challenge_timeout_ms` (3 s by
+          default). That limit is doubled if the claimant is in a minority partition. A minority
+          should normally lose, and the holder might be alive with only its reports getting lost.
+        - Otherwise the holder might be unaware of any problem and report only every 10 s. It then
+          has at least until its next report is due, plus some slack. This applies if the claimant
+          still sees the holder, if the holder never saw the claimant, or if no challenge is open
+          yet.
 
-        A recent false positive can extend either limit.
+        Either limit can be longer after a recent false positive, which is a failover from a holder
+        that turned out to be alive.
         """
         timeout_ms = self.policy.challenge_timeout_ms
         interval_ms = self._holder_report.next_report_within_ms if self._holder_report else 0
@@ -341,7 +395,7 @@ class RuleContext:
 
     @staticmethod
     def is_in_minority(node: Node) -> bool:
-        """Return True if the node lacks quorum and only one partition can have quorum."""
+        """Return True if the node lacks quorum in a mode where only one partition can have it."""
         report = node.report
         return bool(report and report.quorum_mode in EXCLUSIVE_QUORUM_MODES and not report.quorate)
 
@@ -350,7 +404,11 @@ class RuleContext:
         return node.instance_id in self.state.membership.joining
 
     def _is_available_standby(self, node: Node) -> bool:
-        """Return True if the node is a confirmed, available standby node outside any minority."""
+        """Return True if the node is a standby node that is in a position to take over.
+
+        The node must not be the holder or a joining node. It must be able to start resources, and
+        must not be in a minority partition.
+        """
         is_standby = node is not self.holder and not self._is_joining(node)
         return is_standby and not self.unavailable_reason(node) and not self.is_in_minority(node)
 
@@ -358,7 +416,8 @@ class RuleContext:
         """Return True if the holder, if alive, must also have noticed the loss of contact.
 
         That is the case if the claimant has lost contact with the holder, and the holder's last
-        report listed the claimant as a member. A joining claimant is not trusted on this.
+        report listed the claimant as a member. The result is False for a joining claimant, because
+        such a node could invent the loss of contact.
         """
         report, holder_report = claimant.report, self._holder_report
         if report is None or holder_report is None or self._is_joining(claimant):
@@ -369,7 +428,10 @@ class RuleContext:
 
     @cached_property
     def has_holder_responded(self) -> bool:
-        """Return True if the holder has a fresh claim that arrived after any challenge opened."""
+        """Return True if the holder has a fresh claim that arrived after the challenge opened.
+
+        If there is no challenge, every fresh claim by the holder counts.
+        """
         report = self.holder.report if self.holder and self.is_claiming(self.holder) else None
         return report is not None and report.received_at_ms > (self.challenge_opened_at_ms or 0)
 
@@ -377,12 +439,15 @@ class RuleContext:
     def drift_grace_ms(self) -> int:
         """Return how long after a move the arbiter waits before it repairs drift.
 
-        Drift means that the holder's instance metadata does not show the IP. The wait doubles, up
-        to a limit, each consecutive time that EC2 turns out to have the IP on the holder after all.
-        A holder with wrong metadata therefore causes fewer and fewer EC2 calls. Real drift resets
-        the wait.
+        Drift means that the holder's instance metadata does not show the IP. The arbiter repairs
+        drift by asking EC2 to move the IP to the holder again. If the metadata is simply wrong,
+        these repairs would repeat forever.
+
+        So the wait doubles, up to a limit, each time that a repair finds the IP already on the
+        holder. A repair of real drift resets the wait.
         """
         doublings = min(self.address.false_drift_count, MAX_DRIFT_DOUBLINGS)
+        # Each shift to the left doubles the wait.
         return self.policy.drift_grace_ms << doublings
 
     @property
@@ -392,7 +457,7 @@ class RuleContext:
 
     @property
     def is_moving_before_deadline(self) -> bool:
-        """Return True if a move is in progress and its EC2 call may still start or complete."""
+        """Return True if a move is in progress and its EC2 call might still start or complete."""
         return self.is_moving and self.now_ms < self.address.deadline_ms
 
     @property
@@ -402,10 +467,11 @@ class RuleContext:
 
     @cached_property
     def possible_locations(self) -> tuple[Node, ...]:
-        """Return the nodes, other than the holder, that may have the address in EC2.
+        """Return the nodes, other than the holder, that might have the IP in EC2.
 
-        That is the node where EC2 last had it, and any node whose instance metadata shows it. While
-        another resource agent also moves the address, it can be on any node.
+        These are the node where EC2 last had the IP and any node whose instance metadata shows the
+        IP. If another resource agent, such as awseip, also moves the IP, the IP could be anywhere,
+        so every other verified node is returned.
         """
         address, holder = self.address, self.holder
         interfaces = list_targets(address.interface_id or "")
@@ -425,31 +491,37 @@ class RuleContext:
     def is_target_stopped(self) -> bool:
         """Return True if the target of an unfinished move is known not to run the service.
 
-        If the target cannot determine the resource's state, for example during a restart, its last
-        known state counts.
+        The target is the holder, because an IP is granted before it is moved. If the target cannot
+        determine the resource's state, for example during a restart, the last known state counts.
+        That state is stored in `Address.target_stopped`.
         """
         if not self.is_moving or self.holder is None:
             return False
-        state = self.resource_state(self.holder)
-        if state in liveness.NOT_RUNNING_STATES or liveness.shutdown_state(self.holder):
+        resource_state = self.resource_state(self.holder)
+        if resource_state in liveness.NOT_RUNNING_STATES or liveness.shutdown_state(self.holder):
             return True
-        return state not in liveness.CLAIMING_STATES and self.address.target_stopped
+        return resource_state not in liveness.CLAIMING_STATES and self.address.target_stopped
 
     @cached_property
     def move_blocked_by(self) -> Node | None:
-        """Return the node that an unfinished move must not take the address from, if any.
+        """Return the node that blocks an unfinished move, or None if no node does.
 
-        A grant can outlive its reason: while EC2 fails, Pacemaker may move the service back. So the
-        move waits while its target is stopped and the node with the address may be serving. That
-        node is known to be idle only if EC2 shows it as off, or if it has reported "stopped" since
-        the target's last report.
+        While EC2 calls keep failing, Pacemaker might move the service back to the node that still
+        has the IP. Finishing the move would then take the IP from a running service. So the move
+        waits while both of these are true:
 
-        The move does not wait for every stopped target, because the target may start the service
-        and be unable to report that. A manual move never waits, because it does not follow reports.
+        - The move's target has stopped the service.
+        - A node that might have the IP might also be serving. A node is known to be idle only if
+          EC2 shows it as off, or if it has reported the resource as not running since the target's
+          last report.
+
+        A stopped target alone is no reason to wait, because the target might start the service and
+        be unable to report that. An operator's manual move never waits, because it is not based on
+        reports.
         """
         if self.holder is None or not self.is_target_stopped or self.address.rule == MANUAL_RULE:
             return None
-        since_ms = self.holder.report.sent_at_ms if self.holder.report else 0
+        target_reported_at_ms = self.holder.report.sent_at_ms if self.holder.report else 0
 
         def has_reported_stopped(node: Node, after_ms: int) -> bool:
             is_recent = node.report is not None and node.report.sent_at_ms >= after_ms
@@ -458,9 +530,11 @@ class RuleContext:
         possibly_serving = [
             node
             for node in self.possible_locations
-            if not has_reported_stopped(node, since_ms) and not liveness.shutdown_state(node)
+            if not has_reported_stopped(node, target_reported_at_ms)
+            and not liveness.shutdown_state(node)
         ]
-        # A node that keeps reporting "stopped" blocks the move only until its next report.
+        # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
+        # blocks the move only until its next report. So prefer any other node: False sorts first.
         return min(
             possibly_serving,
             key=lambda node: has_reported_stopped(node, 0) and self.is_fresh(node),
@@ -471,8 +545,9 @@ class RuleContext:
     def location(self) -> Node | None:
         """Return the node to display as having the IP, or None if the IP has no holder.
 
-        That is the holder, unless the move to the holder is waiting and the holder's instance
-        metadata does not show the IP. In that case, it is the node that blocks the move.
+        That is normally the holder. The exception is an unfinished move that another node blocks
+        (see `move_blocked_by`). The blocking node is then returned, unless the holder's instance
+        metadata already shows the IP.
         """
         if self._holder_report and self.address.ip in (self._holder_report.public_ips or ()):
             return self.holder

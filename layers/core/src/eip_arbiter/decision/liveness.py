@@ -10,6 +10,9 @@ Terms:
 - A *release* is a report that the node is not serving the resource.
 - The state "unknown" means that the agent could not read the state. It is neither a claim nor a
   release, so a holder that reports it counts as silent.
+- A *claimant* is a node other than the holder that claims the IP.
+- A *start* is Pacemaker's start operation for the IP's resource. It waits for the IP, and it fails
+  if it times out.
 - An *incarnation* identifies one run of a node's agent. It is the agent's start time in seconds.
 - A *takeover* is a failover from a silent holder. It was a *false positive* if the old holder keeps
   reporting without a restart.
@@ -55,7 +58,7 @@ NOT_ONLINE_REASONS = {
 TIMESTAMP_RESOLUTION_MS = 1_000
 """The resolution of EventBridge's timestamps, which are whole seconds."""
 ASSOCIATION_DELAY_MS = 20_000
-"""The longest reported time for which a newly associated Elastic IP may carry no traffic."""
+"""The longest known time for which a newly associated Elastic IP might carry no traffic."""
 MAX_START_WAIT_MS = 12_000
 """How long a start waits for a holder to reconnect. A start with a timeout of 20 s then still has
 enough time left for a grant and the EC2 call."""
@@ -71,7 +74,10 @@ of a cluster, and it keeps the DynamoDB item small."""
 
 
 def get_resource_state(node: Node, resource: str) -> str:
-    """Return a resource's state in the node's last report, or "unknown" if it has none."""
+    """Return a resource's state in the node's last report, such as "started".
+
+    Return "unknown" if the node has not reported on the resource.
+    """
     resource_state = node.report and node.report.resources.get(resource)
     return resource_state.state if resource_state else "unknown"
 
@@ -92,20 +98,29 @@ def is_fresh(node: Node, now_ms: int) -> bool:
 def has_claimed(node: Node, resource: str) -> bool:
     """Return True if the node's last report, regardless of its age, claims the resource's IP.
 
-    If the agent cannot read Pacemaker's state, a start still counts as a claim for a short time,
-    because only Pacemaker runs the resource agent's start action.
+    A claim normally requires Pacemaker to be running. If the agent cannot read Pacemaker's state, a
+    start that began recently still counts. Only Pacemaker starts the resource, so the start itself
+    shows that Pacemaker was running.
     """
     report = node.report
-    state = report.resources.get(resource) if report else None
-    if report is None or state is None or report.failing or state.state not in CLAIMING_STATES:
+    resource_state = report.resources.get(resource) if report else None
+    if (
+        report is None
+        or resource_state is None
+        or report.failing
+        or resource_state.state not in CLAIMING_STATES
+    ):
         return False
     if report.pacemaker_state == "unknown":
-        return state.state == "starting" and state.for_ms <= UNCONFIRMED_START_MS
+        return resource_state.state == "starting" and resource_state.for_ms <= UNCONFIRMED_START_MS
     return report.pacemaker_state in PACEMAKER_RUNNING_STATES
 
 
 def release_reason(node: Node, resource: str) -> str | None:
-    """Return how the node's last report released the resource's IP, or None if it did not."""
+    """Return why the node is not serving the resource, according to the node's last report.
+
+    Return None if the node has no report or if the report is not a release.
+    """
     report = node.report
     if report is None:
         return None
@@ -123,9 +138,11 @@ def has_left(node: Node | None) -> bool:
 
 
 def is_moved_externally(node: Node, resource: str) -> bool:
-    """Return True if another resource agent, such as awseip, may be moving the resource's IP.
+    """Return True if another resource agent, such as awseip, might be moving the resource's IP.
 
-    An unexpected move of the IP may then be that agent's failover, which the arbiter must not undo.
+    That is the case if the node's cluster no longer uses the arbiter, or if the node lists the
+    resource in `followed`. An unexpected move of the IP might then be a failover by the other
+    agent, which the arbiter must not undo.
     """
     return has_left(node) or bool(node.report and resource in node.report.followed)
 
@@ -145,81 +162,97 @@ def resource_reported_at_ms(node: Node, resource: str) -> int:
     if report is None:
         return 0
     if has_claimed(node, resource) or release_reason(node, resource):
-        # A report that EventBridge delayed for too long counts from when it was sent, because it is
-        # not a response to anything that happened in the meantime.
+        # A report normally counts from when it arrived. A report that EventBridge delayed for too
+        # long counts from when it was sent, because it is not a response to anything that happened
+        # in the meantime.
         is_too_late = report.delay_ms > MAX_REPORT_DELAY_MS
         return report.sent_at_ms if is_too_late else report.received_at_ms
-    state = report.resources.get(resource)
-    if state is None:
-        # An agent reads its list of resources at startup, so this agent has never reported the
-        # resource. The incarnation is the startup time in whole seconds.
+    resource_state = report.resources.get(resource)
+    if resource_state is None:
+        # An agent reads its list of resources only at startup. So the last report that mentioned
+        # the resource, if any, was sent before this agent started. The incarnation is the startup
+        # time in whole seconds; adding 1 rounds it up.
         return min(report.received_at_ms, 1_000 * (report.incarnation + 1))
-    if state.state == "unknown":
-        # The node measures how long it has been unable to read the state.
-        return report.received_at_ms - state.for_ms
-    if state.state == "starting" and report.pacemaker_state == "unknown":
-        # The start counted as a claim until this time; see `has_claimed`.
-        return report.received_at_ms - state.for_ms + UNCONFIRMED_START_MS
+    if resource_state.state == "unknown":
+        # `for_ms` is how long the node has been unable to read the state. Before that, the node
+        # was reporting the state.
+        return report.received_at_ms - resource_state.for_ms
+    if resource_state.state == "starting" and report.pacemaker_state == "unknown":
+        # The start counted as a claim only for its first `UNCONFIRMED_START_MS`; see `has_claimed`.
+        return report.received_at_ms - resource_state.for_ms + UNCONFIRMED_START_MS
     return 0
 
 
 def reconnect_deadline_ms(
     state: ClusterState, address: Address, claimant: Node, move_timeout_ms: int
 ) -> int:
-    """Return until when a recent move may keep the holder from reaching AWS, or else 0.
+    """Return until when a recent move excuses the holder's silence, or 0 if no move does.
 
-    Moving any floating IP to a node can interrupt the node's own connections. The holder is
-    therefore given time to reconnect if it claimed `address` until such a move and has not reported
-    since. The result is 0 if the holder was already silent more than `move_timeout_ms` before the
-    move ended, or if the claimant's start would time out during the wait.
+    Moving any floating IP to a node can interrupt the node's own connections to AWS, so a healthy
+    holder can go silent after a move. The holder is therefore given time to reconnect if its last
+    report claims `address` and was not clearly sent after the move.
+
+    The holder gets no such time in two cases:
+
+    - The holder had already been silent for more than `move_timeout_ms` when the move ended. The
+      move then does not explain the silence.
+    - The claimant's start has waited so long that it would time out if it waited for the holder.
     """
     resource = address.resource
     holder = state.nodes.get(address.holder or "")
     if not holder or not has_claimed(holder, resource) or _is_start_expiring(claimant, resource):
         return 0
-    move_times = (
-        moved.changed_at_ms
-        for moved in state.addresses.values()
-        if moved.holder == address.holder
-        and moved.phase is Phase.SETTLED
-        and resource_reported_at_ms(holder, resource) >= moved.changed_at_ms - move_timeout_ms
-        and not _has_reported_since(holder, moved.resource, moved.changed_at_ms)
+    move_times_ms = (
+        moved_ip.changed_at_ms
+        for moved_ip in state.addresses.values()
+        if moved_ip.holder == address.holder
+        and moved_ip.phase is Phase.SETTLED
+        and resource_reported_at_ms(holder, resource) >= moved_ip.changed_at_ms - move_timeout_ms
+        and not _has_reported_since(holder, moved_ip.resource, moved_ip.changed_at_ms)
     )
-    return max((at_ms + ASSOCIATION_DELAY_MS for at_ms in move_times), default=0)
+    return max((moved_at_ms + ASSOCIATION_DELAY_MS for moved_at_ms in move_times_ms), default=0)
 
 
 def _is_start_expiring(node: Node, resource: str) -> bool:
     """Return True if the node's start of the resource cannot wait much longer for the IP."""
-    state = node.report.resources.get(resource) if node.report else None
-    return state is not None and state.state == "starting" and state.for_ms >= MAX_START_WAIT_MS
+    resource_state = node.report.resources.get(resource) if node.report else None
+    return (
+        resource_state is not None
+        and resource_state.state == "starting"
+        and resource_state.for_ms >= MAX_START_WAIT_MS
+    )
 
 
 def _has_reported_since(node: Node, resource: str, moved_at_ms: int) -> bool:
     """Return True if the node certainly sent its last report after an IP moved to it.
 
-    EventBridge timestamps are whole seconds, so a report with a timestamp up to a second after the
-    move may have been sent before the move. Such a report counts only if it shows that the resource
-    started after the move.
+    EventBridge timestamps are whole seconds. A report that appears to be from up to a second after
+    the move might therefore have been sent before the move. Such a report counts only if it shows
+    that the resource reached the state "started" after the move.
     """
     report = node.report
     if report is None:
         return False
-    state = report.resources.get(resource)
-    is_started = state is not None and state.state == "started"
-    started_at_ms = report.received_at_ms - state.for_ms if state and is_started else 0
+    resource_state = report.resources.get(resource)
+    is_started = resource_state is not None and resource_state.state == "started"
+    started_at_ms = (
+        report.received_at_ms - resource_state.for_ms if resource_state and is_started else 0
+    )
     return max(report.sent_at_ms - TIMESTAMP_RESOLUTION_MS, started_at_ms) > moved_at_ms
 
 
 def in_use_reason(state: ClusterState, address: Address, now_ms: int) -> str | None:
-    """Return why a never-granted IP must stay where it was discovered, or None if it may move.
+    """Return why the IP must stay where the arbiter discovered it, or None if it can move.
 
-    The IP stays if it is in use outside the cluster. It also stays for a short time after its
-    discovery if it is on a node that has not reported yet, because that node may be serving.
+    This applies only to an IP that has never been granted. The IP stays if it is in use outside the
+    cluster. If the IP is on a node that has not reported yet, that node might be serving. The IP
+    then stays for a short time after its discovery, so that the node can send its first report.
     """
+    # The first grant resets `discovered_at_ms` to 0 and `is_foreign` to False.
     discovered_at_ms = address.discovered_at_ms
-    is_waiting = discovered_at_ms and now_ms < discovered_at_ms + FIRST_REPORT_WAIT_MS
+    is_newly_discovered = discovered_at_ms and now_ms < discovered_at_ms + FIRST_REPORT_WAIT_MS
     reporting_nodes = (node for node in state.nodes.values() if node.report)
-    if (is_waiting or address.is_foreign) and address.targets_excluding(reporting_nodes):
+    if (is_newly_discovered or address.is_foreign) and address.targets_excluding(reporting_nodes):
         problem = "is outside this cluster" if address.is_foreign else "has yet to report"
         location = describe_location(address.interface_id or "")
         return f"may not take {address.ip} from {location}, which {problem}"
@@ -227,10 +260,12 @@ def in_use_reason(state: ClusterState, address: Address, now_ms: int) -> str | N
 
 
 def outvoted_reason(state: ClusterState, node: Node) -> str | None:
-    """Return a reason if another node has the quorum device's vote, or else None.
+    """Return a reason to deny the node an IP if another node has the quorum device's vote.
 
-    While one node has the vote, only that node may get an IP.
+    When a two-node cluster is partitioned, the arbiter gives one node an extra Corosync vote, and
+    only that node is allowed to get an IP. Return None if this node or no node has the vote.
     """
+    # If no node has the vote, the lookup falls back to `node`, so the result is None.
     vote_holder = state.nodes.get(state.vote_holder, node)
     if vote_holder is node:
         return None
@@ -238,7 +273,10 @@ def outvoted_reason(state: ClusterState, node: Node) -> str | None:
 
 
 def find_suspecting_peer(state: ClusterState, node: Node, now_ms: int) -> Node | None:
-    """Return a peer that lost contact with the node after the node's last report, or None."""
+    """Return a peer that lost contact with the node after the node's last report.
+
+    Return None if no fresh report shows such a loss of contact.
+    """
     reported_at_ms = node.report.received_at_ms if node.report else 0
     for peer in state.verified_nodes.values():
         report = peer.report
@@ -253,9 +291,12 @@ def find_suspecting_peer(state: ClusterState, node: Node, now_ms: int) -> Node |
 def shutdown_state(node: Node | None) -> str | None:
     """Return the instance's EC2 state if it is shutting down or off, or else None.
 
-    EC2's event no longer counts once the node's agent has restarted. It also no longer counts if
-    the agent reported long after the event, because the event may have arrived so late that it was
-    recorded for the agent's new incarnation.
+    The state comes from the last EC2 event about the instance. That event is ignored if the
+    instance is evidently running again, which is so in two cases:
+
+    - The node's agent has restarted since the event was recorded.
+    - The agent sent a report long after the time of the event. This covers an event that reached
+      the arbiter only after the restart, and was therefore recorded for the new incarnation.
     """
     event = node.ec2_event if node else None
     if node is None or event is None or event.state not in SHUTDOWN_STATES:
@@ -272,24 +313,34 @@ def shutdown_state(node: Node | None) -> str | None:
 
 
 def false_positive_grace_ms(state: ClusterState, report_interval_ms: int, now_ms: int) -> int:
-    """Return how long a holder may be silent after a recent false positive, or 0 without one.
+    """Return the minimum time that a holder is allowed to be silent after a false positive.
 
-    A claimant can lie about a partition in order to get the short challenge timeout. For an hour
-    after a false positive, every holder therefore gets its full report interval plus some slack.
-    Each further false positive doubles that hour. It also increases the slack, because heartbeats
-    can be late.
+    A holder normally reports every 10 s. When a claimant reports a partition, the arbiter assumes
+    that the holder has noticed the partition too and now reports every second. The arbiter then
+    fails over after only 3 s of silence. So a claimant that invents a partition can take the IP
+    from a healthy holder, which is a false positive.
+
+    To keep that from repeating, every holder in the cluster gets extra protection for an hour after
+    a false positive. The holder is then allowed to be silent for `report_interval_ms`, the time
+    between its reports, plus some slack. Each further false positive doubles the length of the
+    protection. Each also adds slack, up to a limit, in case the real cause is that the holder's
+    reports arrive late.
+
+    Return 0 if there was no false positive or if the protection has ended.
     """
-    count, at_ms = _latest_false_positive(state, now_ms)
-    is_recent = count and now_ms - at_ms < HOUR_MS * 2 ** (count - 1)
+    count, latest_at_ms = _latest_false_positive(state, now_ms)
+    # The protection lasts 1 hour after the first false positive, then 2 hours, 4 hours, and so on.
+    is_protected = count and (now_ms - latest_at_ms) < HOUR_MS * (2 ** (count - 1))
     slack_ms = min(count * REPORT_SLACK_MS, MAX_FALSE_POSITIVE_SLACK_MS)
-    return report_interval_ms + slack_ms if is_recent else 0
+    return (report_interval_ms + slack_ms) if is_protected else 0
 
 
 def record_takeover(state: ClusterState, address: Address, now_ms: int) -> dict[str, Takeover]:
     """Return the new value of `address.takeovers` for a failover from a silent holder.
 
-    Earlier takeovers are kept only if they were false positives. This takeover is added only if the
-    holder's last report was a claim, because otherwise the failover cannot be a false positive.
+    Earlier takeovers are kept only if they were false positives. The new takeover is added only if
+    the holder's last report was a claim. A holder that was not claiming the IP loses nothing by the
+    failover, so that failover cannot be a false positive.
     """
     holder = state.nodes.get(address.holder or "")
     takeovers = _find_false_positives(state, address, now_ms)
@@ -300,11 +351,15 @@ def record_takeover(state: ClusterState, address: Address, now_ms: int) -> dict[
 
 
 def _latest_false_positive(state: ClusterState, now_ms: int) -> tuple[int, int]:
-    """Return the cluster's count of false positives and the time of the latest, or (0, 0).
+    """Return the cluster's number of false positives and the time of the latest one.
 
-    All nodes and IPs share one count, because a lying claimant could otherwise avoid the grace
-    period by targeting a different holder each time.
+    Both values are 0 if there was no false positive in the last day.
+
+    All nodes and IPs share one count. With separate counts, a claimant that causes false positives
+    on purpose could keep each count low by targeting a different holder each time. That would
+    defeat the growing protection in `false_positive_grace_ms`.
     """
+    # Each takeover stores how many false positives preceded it, so the highest count is the total.
     counts_and_times = (
         (takeover.earlier_false_positives + 1, takeover.at_ms)
         for address in state.addresses.values()

@@ -4,9 +4,10 @@ An instance is a *member* if it has shared a Corosync membership with another me
 and files are not proof, because an instance launched from a member's image has them too. Each
 report lists the node's *peers*, which are the instances that its agent has seen in a membership.
 
-The first members are a *holder* (a node that has a floating IP) and its peers, so a clone cannot
-found the cluster while the original holds the IP. A *joining* instance names a member as its peer,
-but no member has confirmed that yet. Any other instance is *unverified*.
+The first members are a *holder* (a node that has a floating IP) and its peers. So a *clone* (an
+instance launched from a node's image) cannot become the first member while the original holds the
+IP. A *joining* instance names a member as its peer, but no member has confirmed that yet. Any other
+instance is *unverified*.
 """
 
 from __future__ import annotations
@@ -21,34 +22,37 @@ from eip_arbiter.decision.models import ClusterState, Membership, Node, Phase
 
 
 def update_membership(state: ClusterState, report: NodeReport) -> Membership:
-    """Return the cluster's membership after a report, which `state` must already include.
+    """Return the cluster's membership after a report. `state` must already include the report.
 
-    A report from a member admits the sender's peers. Any other sender becomes a member, joining or
-    unverified, depending on its peers and on whether it holds an IP.
+    If the sender is a member, its peers become members too. Any other sender is classified as a
+    member, as joining or as unverified, depending on its peers and on whether it holds an IP.
     """
     membership = remove_terminated(state)
     sender_id = report.instance_id
-    living = state.nodes.keys() - _find_terminated(state)
-    if sender_id not in living:
+    living_ids = state.nodes.keys() - _find_terminated(state)
+    if sender_id not in living_ids:
         return membership
     if not membership.members:
         return _build_first_membership(state, report)
-    peers = living.intersection(report.peers) - {sender_id}
-    holders = living.intersection(a.holder for a in state.addresses.values())
+    peer_ids = living_ids.intersection(report.peers) - {sender_id}
+    holder_ids = living_ids.intersection(address.holder for address in state.addresses.values())
     known_ids = {*membership.members, *membership.joining}
+    # The sender is connected if it or one of its peers is already a member or joining.
     is_connected = not known_ids.isdisjoint({sender_id, *report.peers})
-    if sender_id in membership.members or (sender_id in holders and is_connected):
-        return _admit(membership, {sender_id, *peers})
+    if sender_id in membership.members or (sender_id in holder_ids and is_connected):
+        return _admit(membership, {sender_id, *peer_ids})
     if is_connected:
         return _admit(membership, (), joining={sender_id})
-    if holders.isdisjoint(membership.members) and _is_serving(state, sender_id):
-        # An operator has moved the service to a clone. The membership starts over, so that the old
-        # nodes cannot take the IP back.
-        return _admit(Membership(), holders | peers)
-    # A node that has just joined sees the other nodes before it learns their instance IDs. Do not
-    # list it as unverified until it has identified all of them or is waiting for an IP.
+    if holder_ids.isdisjoint(membership.members) and _is_serving(state, sender_id):
+        # No member holds an IP, and the sender serves one although it is not connected to the
+        # members. So an operator has moved the service to a clone. The membership starts over, so
+        # that the old nodes cannot take the IP back.
+        return _admit(Membership(), holder_ids | peer_ids)
+    # A node that has just joined sees the other nodes before it learns their instance IDs, so its
+    # list of peers can be incomplete. List the sender as unverified only once it has identified
+    # every node that it sees (the + 1 is the sender itself), or is waiting for an IP.
     is_conclusive = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
-    is_unlisted = sender_id not in holders and sender_id not in membership.unverified
+    is_unlisted = sender_id not in holder_ids and sender_id not in membership.unverified
     if is_conclusive and is_unlisted and report.corosync_cluster:
         unverified = {**membership.unverified, sender_id: report.corosync_cluster}
         membership = replace(membership, unverified=unverified)
@@ -56,46 +60,60 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
 
 
 def remove_terminated(state: ClusterState, also_terminated: Collection[str] = ()) -> Membership:
-    """Return the membership without terminated instances. It is empty if no member remains.
+    """Return the membership without terminated instances.
 
-    `also_terminated` lists instances to remove although no EC2 event reported their termination.
+    If no member remains, the joining and unverified instances are dropped too. `also_terminated`
+    lists more instances to remove, for which no EC2 event reported a termination.
     """
     membership = state.membership
     terminated = _find_terminated(state).union(also_terminated)
     members = tuple(member for member in membership.members if member not in terminated)
     if not members:
         return Membership()
-    living = state.nodes.keys() - terminated
-    joining = tuple(instance_id for instance_id in membership.joining if instance_id in living)
-    unverified = {id_: name for id_, name in membership.unverified.items() if id_ in living}
+    living_ids = state.nodes.keys() - terminated
+    joining = tuple(instance_id for instance_id in membership.joining if instance_id in living_ids)
+    unverified = {
+        node_id: cluster_name
+        for node_id, cluster_name in membership.unverified.items()
+        if node_id in living_ids
+    }
     return Membership(members, joining, unverified)
 
 
 def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
     """Return True if a node stays registered although it no longer has this cluster's tag.
 
-    Members and holders stay, because a change of tags must not disable failover. `tagged_for` is
-    the cluster that the node's tag names now, or "" if it has no tag. A member that is tagged for
-    another cluster stays only as long as it keeps reporting to this cluster.
+    `tagged_for` is the cluster that the node's tag names now, or "" if the node has no tag.
+
+    Without a tag, members and holders stay, because a change of tags must not disable failover. A
+    node that is tagged for another cluster stays only if it is a member and keeps reporting to this
+    cluster.
     """
     is_member = node.instance_id in state.membership.members
     if tagged_for:
         return is_member and liveness.is_fresh(node, now_ms)
-    return is_member or any(a.holder == node.instance_id for a in state.addresses.values())
+    return is_member or any(
+        address.holder == node.instance_id for address in state.addresses.values()
+    )
 
 
 def _build_first_membership(state: ClusterState, report: NodeReport) -> Membership:
     """Return the sender and its peers as the first members, if the sender has a floating IP.
 
     The result is empty if the sender has no floating IP or no peer. An IP that has no holder yet
-    counts if it is on the sender's interface. This function does not wait for a grant or for the
-    peers' reports, because a clone could claim the IP in the meantime.
+    counts as the sender's if it is on the sender's network interface.
+
+    This function does not wait until the IP is granted or the peers have reported. Every node is
+    trusted while there are no members, so a clone could take the IP during such a wait.
     """
     node = state.nodes[report.instance_id]
+    # Each location is the holder's instance ID, or an interface ID if the IP has no holder.
     ip_locations = {address.holder or address.interface_id for address in state.addresses.values()}
-    founders = {node.instance_id, *report.peers} - _find_terminated(state)
-    can_found = len(founders) > 1 and ip_locations & {node.instance_id, node.interface_id}
-    return _admit(Membership(), founders if can_found else ())
+    first_members = {node.instance_id, *report.peers} - _find_terminated(state)
+    has_peer_and_ip = len(first_members) > 1 and (
+        ip_locations & {node.instance_id, node.interface_id}
+    )
+    return _admit(Membership(), first_members if has_peer_and_ip else ())
 
 
 def _admit(
@@ -103,12 +121,17 @@ def _admit(
 ) -> Membership:
     """Return the membership with these members and joining instances added.
 
-    Each instance is listed only under its most trusted status.
+    Each instance is listed only under its most trusted status: member, then joining, then
+    unverified.
     """
     all_members = {*membership.members, *members}
     all_joining = {*membership.joining, *joining} - all_members
     admitted = all_members | all_joining
-    unverified = {id_: name for id_, name in membership.unverified.items() if id_ not in admitted}
+    unverified = {
+        instance_id: cluster_name
+        for instance_id, cluster_name in membership.unverified.items()
+        if instance_id not in admitted
+    }
     return Membership(tuple(sorted(all_members)), tuple(sorted(all_joining)), unverified)
 
 

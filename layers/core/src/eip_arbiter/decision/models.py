@@ -9,12 +9,13 @@ Terms:
   route tables direct to a node.
 - A *claim* is a node's report that Pacemaker is starting or running an IP's resource there.
 - A *grant* makes a node the *holder* of an IP and increments the IP's *term*.
+- A *claimant* is a node other than the holder that claims the IP.
 - A *challenge* begins when another node claims an IP or loses contact with its holder.
 - *Drift* means that an IP is no longer on its holder, although the arbiter did not move it.
 - A *failover request* is an operator's request to move an IP to a target node.
 - An *incarnation* identifies one run of a node's agent. The pair (incarnation, seq) orders a node's
   reports.
-- The *outbox* holds history entries that may not have been copied to the history yet.
+- The *outbox* holds history entries that might not have been copied to the history yet.
 - A *tombstone* identifies the last report of a removed node.
 """
 
@@ -68,9 +69,9 @@ class Policy:
     """The timeouts that decisions use. docs/timing.md explains the defaults and how they relate.
 
     Attributes:
-        challenge_timeout_ms: How long a challenged holder may be silent.
+        challenge_timeout_ms: How long a challenged holder is allowed to be silent.
         move_timeout_ms: How long after a grant another invocation may resume the move.
-        retry_delay_ms: How long after EC2 refused a move the move may be resumed.
+        retry_delay_ms: How long to wait before resuming a move that EC2 refused.
         drift_grace_ms: How long after a move the IP may be missing from the holder's instance
             metadata before that counts as drift.
         fast_report_ms: The interval at which nodes report during a challenge.
@@ -94,19 +95,27 @@ class Policy:
 
 
 def build_location_id(targets: Mapping[str, str]) -> str:
-    """Return the ID of a location, given the target of each route table."""
+    """Return the ID of an overlay IP's location, given the target of each route table.
+
+    If all tables have the same target, the result is that target's ID. Otherwise the result is a
+    composite ID, such as `rtb-1=eni-1,rtb-2=eni-2`.
+    """
     if len(distinct := set(targets.values())) == 1:
         return distinct.pop()
     return ",".join(f"{table}={target}" for table, target in sorted(targets.items()))
 
 
 def list_targets(location_id: str) -> set[str]:
-    """Return the IDs of the interfaces and gateways in a plain or composite ID."""
+    """Return the IDs of the network interfaces and gateways in a location ID.
+
+    A location ID is either one target, such as `eni-1`, or a target per route table, such as
+    `rtb-1=eni-1,rtb-2=eni-2`.
+    """
     return {target for _, target in _split_location(location_id) if target}
 
 
 def describe_location(location_id: str) -> str:
-    """Return a plain or composite ID as text for a message."""
+    """Return a location ID (see `build_location_id`) as text for a message."""
     return ", ".join(
         f"{target or 'nowhere'} by {table}" if table else target
         for table, target in _split_location(location_id)
@@ -114,7 +123,10 @@ def describe_location(location_id: str) -> str:
 
 
 def _split_location(location_id: str) -> list[tuple[str, str]]:
-    """Return (route table, target) pairs; the table is empty for a plain ID."""
+    """Return the (route table, target) pairs in a location ID.
+
+    The table is "" if the ID is a single target. The target is "" if the table has no route.
+    """
     parts = (part.rpartition("=") for part in location_id.split(","))
     return [(table, target) for table, _, target in parts]
 
@@ -138,7 +150,8 @@ class LastReport:
         members: The names of the nodes in the node's partition.
         resources: The state of each monitored resource on the node, by resource name.
         suspects: For how many milliseconds each lost peer has been unreachable, by node name.
-        awaiting: The resources that the node starts or runs without knowing of a grant to it.
+        awaiting: The resources that the node is starting or running although it does not know of a
+            grant of their IPs to itself.
         failing: The node's failing health checks.
         public_ips: The public IPs in the instance metadata, or None if that could not be read.
         request: The node's progress on a failover request that targets it.
@@ -176,7 +189,7 @@ class LastReport:
 
     @classmethod
     def from_report(cls, report: NodeReport, received_at_ms: int, delay_ms: int = 0) -> LastReport:
-        """Extract the fields that decisions need, which excludes the node's clock and location."""
+        """Copy the fields that decisions need. The node's clock and location are left out."""
         return cls(
             received_at_ms=received_at_ms,
             incarnation=report.incarnation,
@@ -208,11 +221,12 @@ class Membership:
         members: The IDs of instances that have shared a Corosync membership with a member. This is
             empty until two nodes have seen each other, and after all members are terminated. While
             it is empty, every node is trusted.
-        joining: The IDs of instances that name a member as a peer, which no member has confirmed.
-            Any instance could report that, so a joining instance gets an IP only if no standby node
-            is available, and never from a holder that reports on time.
-        unverified: The Corosync cluster name of each other instance that operators have been
-            notified about, by instance ID.
+        joining: The IDs of instances that report having seen a member in Corosync, although no
+            member has confirmed that. Any instance could send such a report. So a joining instance
+            gets an IP only if no standby node is available, and never from a holder that reports on
+            time.
+        unverified: The instances that are neither members nor joining and that operators have been
+            notified about. Each instance ID maps to the instance's Corosync cluster name.
     """
 
     members: tuple[str, ...] = ()
@@ -231,7 +245,11 @@ class RequestOutcome(Enum):
 
 
 class TagChange(Enum):
-    """How a change of EC2 tags affected a floating IP."""
+    """How a change of EC2 tags affected a floating IP.
+
+    The values are stored in history entries. "left" means that the IP was removed from the cluster,
+    and "chosen" means that `Address.require_address` changed.
+    """
 
     ADDED = "added"
     REMOVED = "left"
@@ -271,7 +289,7 @@ class HistoryFacts:
     reason: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """Return the non-empty fields in the format of the table and the `history` response."""
+        """Return the non-empty fields, as stored in DynamoDB and in a `history` API response."""
         values = {
             "node": self.node,
             "previous_node": self.previous_node,
@@ -316,10 +334,11 @@ class Phase(Enum):
 
 
 def list_superseded_states(state: str) -> tuple[str, ...]:
-    """Return `state` and the shutdown states that precede it.
+    """Return the EC2 instance state `state` and the shutdown states that precede it.
 
-    EC2's events have timestamps in whole seconds and arrive in any order. An event therefore
-    replaces a stored event of the same second only if the stored state is in this list.
+    EC2's events arrive in any order, and their timestamps are whole seconds. Two events from the
+    same second can therefore be ordered only by their states. A new event replaces a stored event
+    from the same second only if the stored state is in this list.
     """
     return (*takewhile(lambda earlier: earlier != state, SHUTDOWN_STATES), state)
 
@@ -391,7 +410,10 @@ class Node:
 
     @property
     def instance_id_if_unambiguous(self) -> str:
-        """Return the instance ID if the instance has only one network interface, or else ""."""
+        """Return the instance ID if it also identifies the node's network interface.
+
+        That is the case if the instance has only one interface. Otherwise return an empty string.
+        """
         return "" if self.has_multiple_interfaces else self.instance_id
 
     def interface_problem(self, private_ip_index: int | None) -> str | None:
@@ -407,7 +429,11 @@ class Node:
         return f"has no private address number {private_ip_index}"
 
     def displaced_elastic_ip(self, private_ip_index: int | None) -> str | None:
-        """Return the node's own Elastic IP that a floating IP at this index would displace."""
+        """Return the Elastic IP that the node would lose by getting a floating IP.
+
+        EC2 allows one Elastic IP per private IP, so a floating IP replaces any Elastic IP of the
+        node's own on the private IP at this index. Return None if the node would lose nothing.
+        """
         return self.own_elastic_ips.get(self.private_ip(private_ip_index))
 
     def private_ip(self, index: int | None) -> str:
@@ -419,8 +445,8 @@ class Node:
 class FailoverRequest:
     """An operator's request to move a floating IP and the rest of its resource group to a node.
 
-    The target's agent has Pacemaker start the service on the target. While the request is pending,
-    the target's claim wins.
+    The target's agent asks Pacemaker to start the service there. While the request is pending, the
+    target's claim wins over any other node's claim.
 
     Attributes:
         id: The request's ID, which makes retries idempotent.
@@ -539,7 +565,10 @@ class Address:
     stack_tag_advice: str = field(default="", compare=False)
 
     def targets_excluding(self, nodes: Iterable[Node]) -> set[str]:
-        """Return the interfaces and gateways that EC2 last had the IP on, except on `nodes`."""
+        """Return the IP's last known locations in EC2, without the interfaces of `nodes`.
+
+        Each location is the ID of a network interface or a gateway.
+        """
         return list_targets(self.interface_id or "") - {node.interface_id for node in nodes}
 
     @property
@@ -549,8 +578,17 @@ class Address:
 
     @property
     def split_brain_claimant(self) -> str | None:
-        """Return the ID of the first instance that contests the IP in a split-brain, or None."""
-        claims = [(reply.at_ms, id_) for id_, reply in self.replies.items() if reply.is_split_brain]
+        """Return the ID of the instance that contests the IP in a split-brain.
+
+        If several instances do, return the one with the oldest reply. Return None if there is no
+        split-brain.
+        """
+        claims = [
+            (reply.at_ms, instance_id)
+            for instance_id, reply in self.replies.items()
+            if reply.is_split_brain
+        ]
+        # The pairs sort by time, and [1] is the instance ID.
         return min(claims)[1] if claims else None
 
 
@@ -616,7 +654,7 @@ class ClusterState:
         paused_until_ms: Until when automatic failover is paused, or 0 if it is not paused.
         table_id: An ID that is generated when the state is created. A new ID, as in a new table,
             tells the agents that terms have restarted.
-        outbox: Committed history entries that may not be in the history yet, oldest first.
+        outbox: Committed history entries that might not be in the history yet, oldest first.
         tombstones: The last reports of removed nodes, by instance ID, oldest first.
         paused_by: Who paused the cluster and why, or "" if that was not given.
         replaced_pause: A description of the pause that the current pause replaced, or "".
@@ -640,7 +678,9 @@ class ClusterState:
     @property
     def vote_holder(self) -> str:
         """Return the ID of the instance that has the quorum device's vote, or "" if none has it."""
-        return next((i for i, vote in self.votes.items() if vote.state != REFUSED), "")
+        return next(
+            (instance_id for instance_id, vote in self.votes.items() if vote.state != REFUSED), ""
+        )
 
     @property
     def is_empty(self) -> bool:
@@ -659,23 +699,33 @@ class ClusterState:
             return self.nodes
         holders = (address.holder for address in self.addresses.values())
         trusted_ids = {*membership.members, *membership.joining, *holders}
-        return {instance: node for instance, node in self.nodes.items() if instance in trusted_ids}
+        return {
+            instance_id: node
+            for instance_id, node in self.nodes.items()
+            if instance_id in trusted_ids
+        }
 
     def find_nodes(self, name: str) -> tuple[Node, ...]:
-        """Return the node with this instance ID, or else all verified nodes with this name.
+        """Return the nodes that `name` refers to. It can be an instance ID or a node name.
 
-        Nodes report their own names, so several nodes can have the same name. All of them are
+        An instance ID matches any registered node. A node name matches only verified nodes. Nodes
+        report their own names, so several nodes can have the same name. All of those nodes are
         returned, because there is no basis for choosing among them.
         """
         if name in self.nodes:
             return (self.nodes[name],)
         return tuple(
-            n for n in self.verified_nodes.values() if n.report and n.report.node_name == name
+            node
+            for node in self.verified_nodes.values()
+            if node.report and node.report.node_name == name
         )
 
     def with_addresses(self, *addresses: Address) -> ClusterState:
         """Return a copy in which these addresses replace those of the same resources."""
-        return replace(self, addresses={**self.addresses, **{a.resource: a for a in addresses}})
+        return replace(
+            self,
+            addresses={**self.addresses, **{address.resource: address for address in addresses}},
+        )
 
     def with_pause(self, until_ms: int, by: str = "", replaced: str = "") -> ClusterState:
         """Return a copy that is paused until this time, or not paused if the time is 0."""
@@ -683,24 +733,35 @@ class ClusterState:
 
     def without_entries(self, versions: Collection[int]) -> ClusterState:
         """Return a copy without the outbox entries of these versions."""
-        return replace(self, outbox=tuple(e for e in self.outbox if e.version not in versions))
+        return replace(
+            self, outbox=tuple(entry for entry in self.outbox if entry.version not in versions)
+        )
 
     def without_nodes(self, instance_ids: Collection[str]) -> ClusterState:
-        """Return a copy in which tombstones replace these nodes.
+        """Return a copy without these nodes, and with tombstones for their last reports.
 
-        An address that one of the nodes holds loses its holder and keeps its last known location
-        in EC2. A move to one of the nodes ends.
+        If a removed node holds an IP, the IP is left without a holder but keeps its last known
+        location in EC2. An unfinished move to a removed node ends.
         """
-        held = [a for a in self.addresses.values() if a.holder in instance_ids]
-        state = self.with_addresses(*(replace(a, holder=None, phase=Phase.SETTLED) for a in held))
-        nodes = {i: node for i, node in self.nodes.items() if i not in instance_ids}
+        held_addresses = [
+            address for address in self.addresses.values() if address.holder in instance_ids
+        ]
+        state = self.with_addresses(
+            *(replace(address, holder=None, phase=Phase.SETTLED) for address in held_addresses)
+        )
+        nodes = {
+            instance_id: node
+            for instance_id, node in self.nodes.items()
+            if instance_id not in instance_ids
+        }
         return replace(state, nodes=nodes, tombstones=build_tombstones(self, instance_ids))
 
     def cleared(self, table_id: str) -> ClusterState:
         """Return the state that remains after the cluster is removed from the arbiter.
 
-        The version is kept, so that a delayed write still conflicts. The new table ID tells the
-        agents that terms have restarted.
+        The version is kept. Writes are conditional on the version, so a delayed write from before
+        the removal still fails. The new `table_id` tells the agents that the numbering of terms
+        starts over.
         """
         state = self.with_pause(0)
         return replace(state, nodes={}, addresses={}, membership=Membership(), table_id=table_id)
@@ -728,7 +789,7 @@ def get_report_versions(
     state: ClusterState, instance_ids: Collection[str]
 ) -> tuple[ReportVersion, ...]:
     """Return the versions of these nodes' newest reports, skipping nodes without a report."""
-    nodes = [state.nodes[i] for i in instance_ids if i in state.nodes]
+    nodes = [state.nodes[instance_id] for instance_id in instance_ids if instance_id in state.nodes]
     return tuple(
         ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
         for node in nodes
@@ -826,18 +887,29 @@ Change = Update | Grant | Resume
 def build_tombstones(state: ClusterState, instance_ids: Collection[str]) -> dict[str, Tombstone]:
     """Return the cluster's tombstones after these nodes are removed, oldest first.
 
-    The tombstone of a node that is reporting again is dropped. A node whose incarnation is
-    implausibly far in the future gets no tombstone, because an operator removes such a node
-    precisely so that its reports are accepted again.
+    A tombstone makes the arbiter ignore a removed node's reports up to the last one, so that a
+    delayed report does not restore the node. An old tombstone is dropped once its node reports
+    again.
+
+    A node gets no tombstone if its incarnation, which is a time in seconds, is implausibly far in
+    the future. Later reports with a correct incarnation look older and are ignored. An operator
+    removes such a node so that its reports are accepted again, and a tombstone would prevent that.
     """
-    last_reports = {i: state.nodes[i].report for i in instance_ids if i in state.nodes}
+    last_reports = {
+        node_id: state.nodes[node_id].report for node_id in instance_ids if node_id in state.nodes
+    }
     reporting_ids = {node.instance_id for node in state.nodes.values() if node.report}
-    tombstones = {id_: entry for id_, entry in state.tombstones.items() if id_ not in reporting_ids}
+    tombstones = {
+        removed_id: entry
+        for removed_id, entry in state.tombstones.items()
+        if removed_id not in reporting_ids
+    }
     tombstones |= {
         instance_id: Tombstone(report.incarnation, report.seq, report.received_at_ms)
         for instance_id, report in last_reports.items()
         if report is not None
-        and report.incarnation - report.sent_at_ms // 1000 <= MAX_INCARNATION_AHEAD_SECONDS
+        and report.incarnation - (report.sent_at_ms // 1000) <= MAX_INCARNATION_AHEAD_SECONDS
     }
+    # Sort by the time of the last report, and then by instance ID.
     oldest_first = sorted(tombstones.items(), key=lambda entry: (entry[1].received_at_ms, entry[0]))
     return dict(oldest_first[-MAX_TOMBSTONES:])

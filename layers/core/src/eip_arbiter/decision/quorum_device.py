@@ -8,7 +8,8 @@ The *holder*, which is the node that has the floating IPs, has priority. The oth
 vote only if the rules would grant it the IPs. Unlike an IP, a vote cannot be taken away from a
 node, so it stays assigned until that node has certainly stopped casting it.
 
-The *voter* is the node that has the vote and casts it in Corosync.
+The *voter* is the node that has the vote and casts it in Corosync. A *requester* is a node that
+is requesting the vote. The *rules* are those in the `rules` module, which assign the IPs.
 
 A vote is LENT (valid while the node's reports reach the arbiter), KEPT (valid even if they do not),
 RECALLED (the node must return it) or REFUSED (another node has it).
@@ -93,10 +94,11 @@ class _VoteContext(RuleContext):
 
 
 def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
-    """Decide which node gets the vote, and return the change or None if nothing changes.
+    """Decide which node gets the vote. Return the change, or None if nothing changes.
 
-    The node that has the vote keeps it while that node is isolated and may still cast it. Otherwise
-    the vote goes to the first requester that qualifies. All other requesters are refused.
+    The current voter keeps the vote as long as it is alone in its membership and might still be
+    casting the vote. Otherwise the vote goes to the first requester that qualifies. All other
+    requesters are refused.
     """
     requesters, isolated = _find_requesters(state, now_ms)
     if not state.addresses or not (requesters or state.votes):
@@ -104,59 +106,87 @@ def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecisio
     context = _build_context(state, policy, now_ms)
     voter, vote = state.nodes.get(state.vote_holder), state.votes.get(state.vote_holder)
     read_set = get_report_versions(state, {state.vote_holder, context.address.holder or ""})
-    is_current = voter in isolated and vote and vote.is_for_ballot(voter.ballot)
-    if voter and vote and is_current and _may_still_cast_vote(context, voter):
+    # The stored vote is current if the voter is still alone and the vote is for its latest ballot.
+    is_vote_current = voter in isolated and vote and vote.is_for_ballot(voter.ballot)
+    if voter and vote and is_vote_current and _may_still_cast_vote(context, voter):
         should_recall = _should_recall_vote(context, voter, vote, requesters)
-        new_state = RECALLED if should_recall else _choose_vote_state(context, voter)
-        message = f"{voter.name} {_VOTE_MESSAGES[new_state]}" if new_state != vote.state else None
-        vote = vote._replace(state=new_state)
+        vote_state = RECALLED if should_recall else _choose_vote_state(context, voter)
+        message = f"{voter.name} {_VOTE_MESSAGES[vote_state]}" if vote_state != vote.state else None
+        vote = vote._replace(state=vote_state)
     else:
-        # Prefer a node that has not returned the vote yet, and then the node that has the IP.
-        active = context.holder.interface_id if context.holder else context.address.interface_id
-        requesters.sort(key=lambda node: (node.ballot.votes_returned, node.interface_id != active))
+        # The vote is free. Try the requesters that have returned it the fewest times first. Among
+        # those, try the node that has the IP first (False sorts before True).
+        active_interface = (
+            context.holder.interface_id if context.holder else context.address.interface_id
+        )
+        requesters.sort(
+            key=lambda node: (node.ballot.votes_returned, node.interface_id != active_interface)
+        )
         voter = next((node for node in requesters if _reason_to_give_vote(context, node)), None)
         if voter is None:
+            # No requester qualifies, so clear any stored votes.
             return VoteDecision({}, None, read_set) if state.votes else None
-        new_state = _choose_vote_state(context, voter)
-        vote = Vote(new_state, voter.ballot.ring, voter.ballot.votes_returned, now_ms)
+        vote_state = _choose_vote_state(context, voter)
+        vote = Vote(vote_state, voter.ballot.ring, voter.ballot.votes_returned, now_ms)
         reason = _reason_to_give_vote(context, voter)
         message = f"{voter.name} gets the quorum device's vote: {reason}"
     votes = {
-        n.instance_id: Vote(REFUSED, n.ballot.ring, n.ballot.votes_returned) for n in requesters
+        requester.instance_id: Vote(REFUSED, requester.ballot.ring, requester.ballot.votes_returned)
+        for requester in requesters
     }
     votes[voter.instance_id] = vote
     return VoteDecision(votes, message, read_set) if votes != state.votes else None
 
 
 def _find_requesters(state: ClusterState, now_ms: int) -> tuple[list[Node], list[Node]]:
-    """Return the nodes that are requesting the vote now, and the nodes that are isolated.
+    """Return the requesters and the isolated nodes, as two lists.
+
+    The requesters are the nodes that are still reporting and that need the vote now.
 
     The isolated nodes are the requesters plus any node that stopped reporting while it needed the
-    vote, because such a node may still be casting the vote.
+    vote. Such a node might still be casting the vote. This list can contain duplicates.
     """
     nodes = state.verified_nodes.values()
     reporting = [node for node in nodes if liveness.is_fresh(node, now_ms)]
     last_full_ring = max((node.ballot.last_full_ring for node in reporting), default=0)
-    # A request from before the nodes were last together is out of date. Ring numbers restart on a
-    # new disk, so this test does not apply to a node that has never seen its peer.
-    current = [n for n in nodes if n.ballot.needs_vote and n.ballot.ring > last_full_ring]
-    never_joined = [n for n in nodes if n.ballot.needs_vote and not n.ballot.last_full_ring]
-    requesters = [node for node in reporting if node in current or node in never_joined]
-    return requesters, requesters + current
+    # `last_full_ring` is the last ring that included both nodes. A request from an earlier ring is
+    # out of date, because the nodes have been together since.
+    with_current_request = [
+        candidate
+        for candidate in nodes
+        if candidate.ballot.needs_vote and candidate.ballot.ring > last_full_ring
+    ]
+    # A node that has never seen its peer (its `last_full_ring` is 0) might have a new disk, on
+    # which ring numbers start over. Its ring cannot be compared, so its request always counts.
+    never_saw_peer = [
+        candidate
+        for candidate in nodes
+        if candidate.ballot.needs_vote and not candidate.ballot.last_full_ring
+    ]
+    requesters = [
+        node for node in reporting if node in with_current_request or node in never_saw_peer
+    ]
+    return requesters, requesters + with_current_request
 
 
 def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleContext:
     """Return the rule context of the floating IP that decides the vote for the whole cluster.
 
-    An IP that has a holder is preferred, especially if the holder has not released it. The context
-    omits the current votes, so that the rules do not exclude a node for lacking the vote.
+    There is only one vote, so one IP has to stand for all of them. The first choice is an IP whose
+    holder has not reported that it stopped serving. The second choice is any IP that has a holder.
+
+    The rules normally exclude a node while the other node has the vote. Here the rules are used to
+    assign the vote itself, so the context omits the current votes.
     """
     timeout_ms = policy.challenge_timeout_ms - TIMEOUT_REDUCTION_MS
     policy = replace(policy, challenge_timeout_ms=timeout_ms)
     state = replace(state, votes={})
     addresses = (state.addresses[resource] for resource in sorted(state.addresses))
     contexts = (RuleContext(state, address, policy, now_ms) for address in addresses)
-    return min(contexts, key=lambda ctx: (not ctx.holder, bool(ctx.holder_release_reason)))
+    # False sorts before True.
+    return min(
+        contexts, key=lambda context: (not context.holder, bool(context.holder_release_reason))
+    )
 
 
 def _is_down(node: Node) -> bool:
@@ -166,10 +196,12 @@ def _is_down(node: Node) -> bool:
 
 
 def _may_still_cast_vote(context: RuleContext, voter: Node) -> bool:
-    """Return True if the node that has the vote may still be casting it.
+    """Return True if the node that has the vote might still be casting it.
 
-    A lent vote expires some time after the node's last report. A vote that the node has declared it
-    will keep does not expire, unless an operator forces a failover to another node.
+    A node that is down casts no vote. Otherwise the vote expires `VOTE_EXPIRY_MS` after the node's
+    last report. The exception is a node whose ballot says that it keeps the vote even without
+    contact with the arbiter. That vote does not expire, unless an operator forces a failover to
+    another node.
     """
     requests = (address.request for address in context.state.addresses.values())
     forced_targets = {request.target for request in requests if request and request.force}
@@ -186,6 +218,8 @@ def _has_reported_recently(context: RuleContext, node: Node) -> bool:
 def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
     """Return why the node should get the unassigned vote, or None if it should not."""
     holder = context.holder
+    # The holder has a successor if it has stopped serving the IP and an eligible node claims the
+    # IP. Such a holder does not get the vote, unless a pause keeps the IP from moving.
     has_successor = context.holder_release_reason and context.best_claimant
     if _is_down(node) or (node is holder and has_successor and not context.is_paused):
         return None
@@ -193,23 +227,27 @@ def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
         return f"it has {context.address.ip}"
     if holder and _is_down(holder):
         return f"{holder.name} is shut down or has left the cluster"
-    # A holder with a working quorum device may be about to request the vote. Wait for it even if it
-    # has released this IP, because it may run other resources. Also wait if this node has only just
-    # reconnected, because an AWS outage may explain the holder's silence.
-    may_request_soon = holder and holder.ballot.ring and not holder.ballot.needs_vote
-    if node.ballot.reconnected or (may_request_soon and not context.is_holder_silent(node)):
+    # In two cases, this node has to wait. First, the holder has a working quorum device (its ring
+    # is not 0) and might be about to request the vote. That matters even if the holder has stopped
+    # serving this IP, because it might run other resources. Second, this node has only just
+    # reconnected to the arbiter. An AWS outage might then explain the holder's silence.
+    holder_might_request = holder and holder.ballot.ring and not holder.ballot.needs_vote
+    if node.ballot.reconnected or (holder_might_request and not context.is_holder_silent(node)):
         return None
-    as_claimant = _VoteContext(context.state, context.address, context.policy, context.now_ms, node)
-    grant = rules.evaluate_rules(rules.AUTOMATIC_RULES, as_claimant)
-    if isinstance(grant, Grant) and grant.holder == node.instance_id:
-        return f"{grant.facts.reason} (rule {grant.rule})"
+    # Give the node the vote if the rules would grant it the IP, supposing that it claimed the IP.
+    context_as_claimant = _VoteContext(
+        context.state, context.address, context.policy, context.now_ms, node
+    )
+    decision = rules.evaluate_rules(rules.AUTOMATIC_RULES, context_as_claimant)
+    if isinstance(decision, Grant) and decision.holder == node.instance_id:
+        return f"{decision.facts.reason} (rule {decision.rule})"
     return "an operator requested it" if context.request_for(node) else None
 
 
 def _choose_vote_state(context: RuleContext, voter: Node) -> str:
-    """Return LENT if another node might need the vote, or KEPT if none can.
+    """Return LENT if another node might need the vote, or KEPT if no other node can need it.
 
-    A node cannot need the vote while it is down or has been silent for a long time.
+    Another node cannot need the vote while it is down or has not reported for `VOTE_EXPIRY_MS`.
     """
     nodes = context.state.verified_nodes.values()
     others = (node for node in nodes if node is not voter and not _is_down(node))
@@ -219,23 +257,34 @@ def _choose_vote_state(context: RuleContext, voter: Node) -> str:
 def _should_recall_vote(
     context: RuleContext, voter: Node, vote: Vote, requesters: list[Node]
 ) -> bool:
-    """Return True if the node with the vote cannot serve and another requester should try.
+    """Return True if the voter should return the vote so that another requester can serve.
 
-    The node with the vote first gets time to start the service. The other requester must be able to
-    take over, and must not have returned the vote before.
+    Only the node with the vote has quorum. If that node cannot run the service, no node runs it.
+    The vote is therefore recalled if all of the following are true:
+
+    - The voter is still requesting the vote, but is not starting or running the service.
+    - The voter has had the vote for `RECALL_GRACE_MS`, which is enough time to start the service.
+    - The voter is unable to run the service.
+    - Another requester is able to take over and qualifies for the vote.
+    - That requester has not already returned the vote itself. Otherwise the vote could pass back
+      and forth forever.
     """
     is_in_grace_period = context.now_ms - vote.at_ms < RECALL_GRACE_MS
     if voter not in requesters or context.is_claiming(voter) or is_in_grace_period:
         return False
-    state = voter.report.resources.get(context.address.resource) if voter.report else None
-    # If the holder may not run the resource although the resource has not failed, the restriction
-    # may be intentional and may apply to the other node too.
-    cannot_run = (
-        state is not None
-        and state.could_run is False
-        and (voter is not context.holder or state.reason_code is ReasonCode.RESOURCE_FAILED)
+    resource_state = voter.report.resources.get(context.address.resource) if voter.report else None
+    # `could_run` is False if Pacemaker would not run the resource on the voter, and None if that is
+    # unknown. For the holder, False counts only if the cause is a failure of the resource. Any
+    # other cause might be an operator's deliberate restriction that applies to both nodes, and then
+    # a recall would not help.
+    is_blocked_by_pacemaker = (
+        resource_state is not None
+        and resource_state.could_run is False
+        and (
+            voter is not context.holder or resource_state.reason_code is ReasonCode.RESOURCE_FAILED
+        )
     )
-    return bool(cannot_run or context.cannot_take_over_reason(voter)) and any(
+    return bool(is_blocked_by_pacemaker or context.cannot_take_over_reason(voter)) and any(
         node is not voter
         and not node.ballot.votes_returned
         and not context.cannot_take_over_reason(node)

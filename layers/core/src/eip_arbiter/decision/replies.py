@@ -2,14 +2,17 @@
 
 When Pacemaker starts an IP's resource on a node, the start waits for the arbiter's reply: proceed,
 wait or give up. A refusal fails the start, and Pacemaker then *bans* the node from running the
-resource. A banned node cannot claim the IP, so the arbiter evaluates each of its reports as if it
-did, and a refusal lasts as long as its cause. Once the reply is `UNBLOCKED`, the node's agent has
-Pacemaker lift the ban.
+resource. A banned node cannot claim the IP again to find out whether the refusal still applies. So
+the arbiter evaluates each report of a banned node as if it were a claim. Once the cause of the
+refusal is gone, the reply becomes `UNBLOCKED`, and the node's agent asks Pacemaker to lift the ban.
 
 The *holder* is the node that the IP is *granted* to. A *claim* is a report that Pacemaker is
 starting or running the resource, and a *claimant* is a node other than the holder that claims the
-IP. In a report, `ResourceState.claim` identifies a start. It is set while the start waits and while
-the start's failure bans the node.
+IP. A *split-brain* means that the holder and a claimant both claim the IP.
+
+Despite its name, the report field `ResourceState.claim` is a number that identifies a start. It is
+set while the start waits for a reply, and while the node is banned because that start failed.
+Otherwise it is None.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ RESTART_GRACE_MS = 4_000
 SILENCE_GRACE_MS = 10_000
 """The minimum time that a refusal lasts after the holder goes silent, in case it is restarting."""
 QUORUM_LOSS_DELAY_MS = 1_500
-"""How much later than the partition with quorum a holder may learn that it has lost quorum."""
+"""How much later than the other partition a holder might learn which partition has quorum."""
 SLOW_MOVE_MS = 4_000
 """How long a start waits for EC2 to move the IP. A move takes about a second, so a longer delay
 indicates an EC2 outage."""
@@ -59,18 +62,19 @@ if Pacemaker prefers the refused node, each retry stops the service."""
 def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
     """Return `keep` if no reply changes, or else an `Update` that stores the new replies.
 
-    The update creates a history entry only when a split-brain begins or ends. R072 is the rule that
-    detects a split-brain, and R999 is the default rule, which applies if no other rule does.
+    The update creates a history entry only when a split-brain begins or ends.
     """
     address = context.address
     replies = {}
     for instance_id, node in context.state.nodes.items():
         report = node.report
-        state = report.resources.get(address.resource) if report else None
-        if report is None or state is None or not context.is_fresh(node):
+        resource_state = report.resources.get(address.resource) if report else None
+        if report is None or resource_state is None or not context.is_fresh(node):
             continue
+        # A reply with the reason "" stands for no previous reply.
         previous_reply = address.replies.get(instance_id, Reply(""))
-        builder = _ReplyBuilder(context, node, report, state, previous_reply)
+        builder = _ReplyBuilder(context, node, report, resource_state, previous_reply)
+        # R072 is the rule that detects a split-brain.
         if reason := builder.choose_reason(is_split_brain=keep.rule == "R072"):
             replies[instance_id] = builder.build_reply(reason)
     if replies == address.replies:
@@ -79,6 +83,7 @@ def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
     was_split_brain = bool(address.split_brain_claimant)
     is_split_brain = bool(replace(address, replies=replies).split_brain_claimant)
     has_begun = is_split_brain and not was_split_brain
+    # R999 is the default rule. It applies only if no other rule has anything to do.
     has_ended = was_split_brain and not is_split_brain and keep.rule == "R999"
     holder_name = context.node_name(address.holder)
     if has_ended:
@@ -95,7 +100,8 @@ def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
 class _ReplyBuilder:
     """The logic that chooses the reply to one node about one floating IP.
 
-    Methods that return a reason return a constant from `eip_contract.reply`, or None.
+    A *reason* is a constant from `eip_contract.reply` that also implies whether the node proceeds,
+    waits or gives up. A method returns None instead of a reason if it has no reply to give.
 
     Attributes:
         context: The facts about the IP.
@@ -133,9 +139,11 @@ class _ReplyBuilder:
     def choose_reason(self, *, is_split_brain: bool) -> str | None:
         """Return the reason for the node's reply, or None if the node needs no reply.
 
-        A node needs no reply if it is not asking for the IP, or if the stored grant already tells
-        it whether to proceed or wait. `is_split_brain` is True if the rules have just found that
-        the holder and another node both claim the IP.
+        A node needs no reply if it is not asking for the IP. It also needs none if it can tell from
+        the stored grant whether to proceed or wait.
+
+        `is_split_brain` is True if the rules have just found that the holder and another node both
+        claim the IP.
         """
         if self.node is self.context.holder:
             reason = self._reason_for_holder()
@@ -147,40 +155,48 @@ class _ReplyBuilder:
             reason = reasons.UNVERIFIED if has_waited or self._is_banned else None
         else:
             reason = self._blocking_reason() or self._conflict_reason(is_split_brain)
+        # If there is no longer a reason to refuse a banned node, tell the node to lift the ban.
         return reason or (reasons.UNBLOCKED if self._is_banned else None)
 
     def _reason_for_holder(self) -> str | None:
         """Return the reason for the holder's reply while EC2 has not yet moved the IP to it.
 
-        If EC2 denied the move and another node could serve, the holder is refused, so that
-        Pacemaker tries the other node. If the move is slow, the holder may start the service early,
-        unless the service requires the IP and the holder does not have it. Otherwise the result is
-        None.
+        - `EC2_DENIED` refuses the holder, so that Pacemaker tries another node. It applies if EC2
+          denied the move and another node could serve.
+        - `START_EARLY` lets the holder start the service without waiting for the move. It applies
+          if the move is slow. If the service requires the IP, it applies only once the holder has
+          the IP.
+
+        Return None in all other cases.
         """
         context, address = self.context, self.context.address
         if address.phase is Phase.SETTLED:
             return None
-        # Even if EC2 denied the last call, an earlier call that got no response may have moved the
-        # IP.
+        # Even if EC2 denied the last call, an earlier call that got no response might have moved
+        # the IP. So a denial counts only if there is no sign that the holder has the IP.
         is_in_metadata = address.ip in (self.report.public_ips or ())
-        may_have_ip = is_in_metadata or address.interface_id == self.node.interface_id
-        is_denied = address.is_denied and not may_have_ip
+        might_have_ip = is_in_metadata or address.interface_id == self.node.interface_id
+        is_denied = address.is_denied and not might_have_ip
         wants_ip = self.state.claim is not None or self.state.state in liveness.CLAIMING_STATES
         if is_denied and wants_ip and _has_usable_standby(context):
             return reasons.EC2_DENIED
         is_slow = address.throttled or context.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
         is_waiting = self.state.claim is not None and not self._is_banned
         has_ip = is_in_metadata and address.interface_id == self.node.interface_id
-        may_start = not address.require_address or has_ip
-        return reasons.START_EARLY if is_waiting and is_slow and may_start else None
+        is_start_allowed = not address.require_address or has_ip
+        return reasons.START_EARLY if is_waiting and is_slow and is_start_allowed else None
 
     def _blocking_reason(self) -> str | None:
-        """Return a reason to refuse the node that does not depend on the holder, or None."""
+        """Return a reason to refuse the node regardless of what the holder reports.
+
+        Return None if there is no such reason, or if the node is neither waiting nor banned.
+        """
         context = self.context
         if self.state.claim is None:
             return None
         if self.node.nofailover:
             return reasons.NOFAILOVER
+        # A pause does not block a node to which part of the resource group has already moved.
         if context.is_paused and not context.has_latest_group_grant(self.node):
             return reasons.PAUSED
         has_waited = self.state.for_ms >= EC2_REFRESH_WAIT_MS
@@ -188,7 +204,8 @@ class _ReplyBuilder:
             return reasons.IN_USE_ELSEWHERE
         if not self._is_banned:
             return self._interface_reason()
-        # A node that was refused by EC2 or for its interface stays banned until a retry is due.
+        # The node is banned. If the cause was a denial by EC2, or a network interface that is still
+        # unusable, repeat that refusal until a retry is due.
         previous_reason = self.previous_reply.reason
         interface_problem = self.node.interface_problem(context.address.private_ip_index)
         still_applies = previous_reason == reasons.EC2_DENIED or (
@@ -197,9 +214,11 @@ class _ReplyBuilder:
         return previous_reason if still_applies and not self._is_retry_due() else None
 
     def _interface_reason(self) -> str | None:
-        """Return `UNUSABLE_INTERFACE` if a waiting node's interface cannot take the IP, or None.
+        """Return `UNUSABLE_INTERFACE` if the node is waiting and its interface cannot take the IP.
 
-        The node is refused only after the arbiter has had time to refresh its EC2 data.
+        The arbiter's cached EC2 data about the network interface might be out of date. So the node
+        is refused only after it has waited long enough for a refresh of that data. Return None
+        until then, and if the interface is usable.
         """
         is_waiting = self.state.claim is not None and not self._is_banned
         problem = self.node.interface_problem(self.context.address.private_ip_index)
@@ -207,30 +226,36 @@ class _ReplyBuilder:
         return reasons.UNUSABLE_INTERFACE if problem and is_waiting and has_waited else None
 
     def _is_retry_due(self) -> bool:
-        """Return True if a node that could not get the IP from EC2 may try another start."""
+        """Return True if a node that could not get the IP from EC2 is due for another start."""
         context = self.context
         waited_ms = context.now_ms - self.previous_reply.at_ms
         is_holder_claiming = context.holder and context.is_claiming(context.holder)
         if not self._is_holder_serving() or not is_holder_claiming:
             return waited_ms >= RETRY_DELAY_MS
-        # Do not retry if EC2 denied the move to the holder as well. If EC2 refuses every node, the
-        # service would otherwise move from node to node forever.
+        # The holder is serving, so the longer delay applies. Do not retry at all if EC2 also denied
+        # the move to the holder. If EC2 refuses every node, retries would move the service from
+        # node to node forever.
         return waited_ms >= RETRY_DELAY_WHILE_SERVED_MS and not context.address.is_denied
 
     def _conflict_reason(self, is_split_brain: bool) -> str | None:
-        """Return the reason for the reply if the node conflicts with the holder, or None.
+        """Return the reason for the reply to a node that competes with the holder for the IP.
 
-        A claimant is refused once the holder has confirmed a split-brain, and waits until then. A
-        node that no longer claims the IP stays refused while it is partitioned from a serving
-        holder, unless a new claim would win.
+        A claimant is refused once the holder has confirmed the split-brain by claiming the IP too.
+        Until then, the claimant waits.
+
+        A node that no longer claims the IP stays refused while it is partitioned from a holder that
+        is serving. The exception is a node that would get the IP if it claimed it again.
+
+        Return None if there is no conflict.
         """
         context, previous_reply, holder = self.context, self.previous_reply, self.context.holder
         if holder is None or holder.report is None:
             return None
         if self.node in context.claimants:
-            # A holder that responded to the challenge may have died before this start began, so a
-            # refusal requires a report from after that. If this node has quorum, the holder also
-            # gets time to notice that it has lost quorum.
+            # The holder might have responded and then died before this node's start began. So the
+            # start is refused only if a report from the holder arrived after the start began. If
+            # this node has quorum, the holder might be about to notice that it has lost quorum, so
+            # the cutoff is a little later.
             is_quorate = self.report.quorum_mode in EXCLUSIVE_QUORUM_MODES and self.report.quorate
             quorum_delay_ms = QUORUM_LOSS_DELAY_MS if is_quorate else 0
             cutoff_ms = self.report.received_at_ms - self.state.for_ms + quorum_delay_ms
@@ -249,20 +274,28 @@ class _ReplyBuilder:
         return reasons.PARTITIONED if self._is_banned else None
 
     def _is_holder_serving(self) -> bool:
-        """Return True if the holder claims the IP, or did so recently enough to be restarting."""
+        """Return True if the holder claims the IP or might only be restarting."""
         context, holder, resource = self.context, self.context.holder, self.context.address.resource
         report = holder.report if holder else None
         if holder is None or report is None or liveness.shutdown_state(holder):
             return False
         if report.pacemaker_state == "offline":
             return False
-        state = report.resources.get(resource)
-        if state and context.holder_release_reason:
-            since_ms, allowed_ms = report.received_at_ms - state.for_ms, RESTART_GRACE_MS
+        resource_state = report.resources.get(resource)
+        if resource_state and context.holder_release_reason:
+            # The holder reports that it is not serving. Allow time for a restart of the resource.
+            last_serving_ms, allowed_ms = (
+                report.received_at_ms - resource_state.for_ms,
+                RESTART_GRACE_MS,
+            )
         else:
-            since_ms = liveness.resource_reported_at_ms(holder, resource)
+            # Measure from the holder's last claim, and allow time for its next report.
+            last_serving_ms = liveness.resource_reported_at_ms(holder, resource)
             allowed_ms = max(SILENCE_GRACE_MS, report.next_report_within_ms + REPORT_SLACK_MS)
-        return self.report.sent_at_ms - max(since_ms, context.address.changed_at_ms) < allowed_ms
+        return (
+            self.report.sent_at_ms - max(last_serving_ms, context.address.changed_at_ms)
+            < allowed_ms
+        )
 
 
 def _has_usable_standby(context: RuleContext) -> bool:
@@ -273,14 +306,15 @@ def _has_usable_standby(context: RuleContext) -> bool:
     address = context.address
 
     def can_serve(node: Node) -> bool:
-        state = node.report.resources.get(address.resource) if node.report else None
+        resource_state = node.report.resources.get(address.resource) if node.report else None
         previous_reply = address.replies.get(node.instance_id)
-        if state is None or context.cannot_take_over_reason(node):
+        if resource_state is None or context.cannot_take_over_reason(node):
             return False
-        # A ban that results from the arbiter's own refusal is no obstacle, because that ban ends
-        # when the holder's claim ends.
-        may_run = state.could_run is not False or state.claim is not None
-        return may_run and not (previous_reply and previous_reply.reason == reasons.EC2_DENIED)
+        # `could_run` is False if Pacemaker would not run the resource on the node, and None if that
+        # is unknown. False is no obstacle while `claim` is set. The node is then banned because the
+        # arbiter refused its start, and that ban ends when the holder stops claiming the IP.
+        might_run = resource_state.could_run is not False or resource_state.claim is not None
+        return might_run and not (previous_reply and previous_reply.reason == reasons.EC2_DENIED)
 
     others = (node for node in context.state.verified_nodes.values() if node is not context.holder)
     return not context.is_paused and any(map(can_serve, others))

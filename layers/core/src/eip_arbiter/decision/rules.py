@@ -12,10 +12,12 @@ Terms:
   before EC2 is called, and only if the reports that it is based on are still the newest. The IP is
   then *moving* until EC2 confirms the move. An invocation that stalls or crashes cannot confirm a
   move of an old term, and a later report resumes the move.
+- A *claimant* is a node other than the holder that claims the IP. The *active node* is the holder.
+- A *resource group* is a set of Pacemaker resources that always run on the same node.
 - A *challenge* begins when another node claims the IP or loses contact with the holder.
 - A *reply* tells a claiming node to proceed, wait or give up. See the `replies` module.
 - A *failover request* is an operator's preference for one node, the *target*. The target's agent
-  has Pacemaker start the service, and the resulting claim wins.
+  asks Pacemaker to start the service, and the resulting claim wins.
 - An *unverified instance* has the cluster's tag but was never seen in the Corosync membership. Its
   reports do not affect decisions. See the `membership` module.
 
@@ -27,7 +29,8 @@ A challenge has one of three results:
   node alone has quorum (R071), has the rest of the resource group (R073), or is the target of a
   failover request (R020).
 - The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker state
-  counts as silent and has not released the IP. After a false positive, holders get more time; see
+  counts as silent and has not released the IP. If a silent holder turns out to have been alive,
+  the failover was a *false positive*, and holders get more time for a while; see
   `liveness.false_positive_grace_ms`.
 
 Nodes report at three rates, because reports are the main cost. Without a challenge, silence has no
@@ -77,26 +80,30 @@ because an agent reads the state every 5 s and reports a request as soon as it h
 def r010_paused(context: RuleContext) -> Decision | None:
     """Keep the IP on its node while the cluster is paused.
 
-    A pause does not stop a failover request, an unfinished move, or a resource group that has
-    partly moved. The message includes the decision that the rules would make without the pause.
+    A pause does not stop a failover request or an unfinished move. It also lets the IP follow the
+    other IPs of its resource group if they have already moved.
+
+    The message includes the decision that the rules would make without the pause.
     """
     until_ms = context.state.paused_until_ms
+    # Leave the decision to the later rules if the cluster is not paused, a move has to finish, or a
+    # failover request needs action.
     if context.now_ms >= until_ms or _should_finish_move(context) or r020_failover_request(context):
         return None
     if context.group_claimant:
         return r073_group(context)
-    automatic = evaluate_rules(AUTOMATIC_RULES, context)
-    left_s = (until_ms - context.now_ms) // 1000
-    is_routine = isinstance(automatic, Keep) and automatic.is_routine
-    message = f"paused for {left_s} s more; otherwise {automatic.rule} would apply: "
-    return Keep("R010", message + automatic.message, is_routine)
+    unpaused_decision = evaluate_rules(AUTOMATIC_RULES, context)
+    remaining_s = (until_ms - context.now_ms) // 1000
+    is_routine = isinstance(unpaused_decision, Keep) and unpaused_decision.is_routine
+    message = f"paused for {remaining_s} s more; otherwise {unpaused_decision.rule} would apply: "
+    return Keep("R010", message + unpaused_decision.message, is_routine)
 
 
 def r020_failover_request(context: RuleContext) -> Decision | None:
     """End a failover request that is over, or grant the IP to its target once the target claims it.
 
-    One request covers a whole resource group, but it is stored on only one address of the group.
-    Only the decision for that address ends the request.
+    One request covers a whole resource group, but it is stored on only one IP of the group. The
+    rules run once per IP, and only the run for the IP that stores the request ends the request.
     """
     request = context.request_address.request
     if request is None:
@@ -105,6 +112,7 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
     if ended := find_request_end(context, request):
         outcome, reason = ended.outcome, ended.reason
         is_completed = outcome is RequestOutcome.COMPLETED
+        # After an unsuccessful request, a second request might be needed to move the IP back.
         failback = None if is_completed else build_failback_request(context, request)
         if failback:
             reason += (
@@ -119,10 +127,12 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
             reason=reason,
         )
         message = f"failover request {request.id} ended: {reason}"
+        # The failback request replaces the ended request. If it is None, no request remains.
         update = Update("R020", message, read_set, context.address.replies, failback, facts=facts)
         return update if context.address.request is request else None
     target = find_claiming_target(context, request)
-    # Wait for a move in progress, because two concurrent EC2 calls could complete in either order.
+    # Do not grant the IP until the target claims it. Also wait for a move in progress to end,
+    # because two concurrent EC2 calls could complete in either order.
     if target is None or context.is_moving_before_deadline:
         return None
     reason = f"an operator requested it (request {request.id})"
@@ -134,23 +144,28 @@ def r030_moving(context: RuleContext) -> Decision | None:
     """Wait while a move is in progress and its deadline has not passed."""
     if not context.is_moving_before_deadline:
         return None
-    left_s = (context.address.deadline_ms - context.now_ms) / 1000
-    message = f"{_describe_address(context)} is being moved; this attempt has {left_s:.1f} s left"
+    remaining_s = (context.address.deadline_ms - context.now_ms) / 1000
+    message = (
+        f"{_describe_address(context)} is being moved; this attempt has {remaining_s:.1f} s left"
+    )
     return Keep("R030", message)
 
 
 def r031_resume(context: RuleContext) -> Decision | None:
     """Resume an overdue move, or wait if the move could take the IP from a running service.
 
-    The rule does not apply if another node should get the IP by now, or if the move's target has
-    reported that its cluster no longer uses the arbiter. The start of a wait is stored once, as an
-    `Update`.
+    The rule does not apply if another node should get the IP by now. It also does not apply if the
+    move's target has reported that its cluster no longer uses the arbiter.
+
+    When the move begins to wait, the rule returns an `Update` that records the wait. While the wait
+    continues, the rule returns `Keep`.
     """
     if not _should_finish_move(context) or liveness.has_left(context.holder):
         return None
     address, target_name = context.address, _holder_name(context)
     move = f"the move of {_describe_address(context)} to {target_name} (term {address.term})"
-    # A newer report could change whether the move waits, so commits are conditional on the reports.
+    # A newer report from one of these nodes could change whether the move has to wait. So the
+    # decision is committed only if their reports are still the newest.
     nodes = [context.holder, *(context.possible_locations if context.is_target_stopped else ())]
     read_set = get_report_versions(context.state, [node.instance_id for node in nodes if node])
     blocking_node = context.move_blocked_by
@@ -159,6 +174,7 @@ def r031_resume(context: RuleContext) -> Decision | None:
         return Resume("R031", message, read_set, context.is_target_stopped)
     reason = f"{target_name} does not run the service, and {blocking_node.name} may be running it"
     message = f"{move} is waiting: {reason}"
+    # `target_stopped` is already set if an earlier decision recorded that the target has stopped.
     if address.target_stopped:
         return Keep("R031", message, is_routine=not context.claimants)
     return Update("R031", message, read_set, address.replies, address.request, starts_waiting=True)
@@ -167,18 +183,23 @@ def r031_resume(context: RuleContext) -> Decision | None:
 def _should_finish_move(context: RuleContext) -> bool:
     """Return True if a move is in progress and should still be completed.
 
-    A move that missed its deadline must not tie the IP to its target forever. If the automatic
-    rules would now grant the IP to a different node, the move is abandoned.
+    Before its deadline, a move is always completed. After the deadline, the move is abandoned if
+    the automatic rules would now grant the IP to a different node. Otherwise a move that keeps
+    failing would tie the IP to its target forever.
     """
     address = context.address
     if not context.is_moving or context.now_ms < address.deadline_ms:
         return context.is_moving
-    automatic = evaluate_rules(AUTOMATIC_RULES, context)
-    return not isinstance(automatic, Grant) or automatic.holder == address.holder
+    automatic_decision = evaluate_rules(AUTOMATIC_RULES, context)
+    return not isinstance(automatic_decision, Grant) or automatic_decision.holder == address.holder
 
 
 def r050_unclaimed(context: RuleContext) -> Decision | None:
-    """Grant an IP that has no active node to a node that claims it."""
+    """Grant an IP that has no active node to a node that claims it.
+
+    In this rule's name, "unclaimed" means that the IP has no holder. It does not mean that there is
+    no claim: like every grant by a rule, this grant requires a claim.
+    """
     if context.address.holder is not None or context.best_claimant is None:
         return None
     return _build_grant(context, "R050", context.best_claimant, "it had no active node")
@@ -186,10 +207,10 @@ def r050_unclaimed(context: RuleContext) -> Decision | None:
 
 def r060_instance_stopping(context: RuleContext) -> Decision | None:
     """Fail over to a claiming node if EC2 reports that the active node is shutting down or off."""
-    state = liveness.shutdown_state(context.holder)
-    if state is None or context.best_claimant is None:
+    instance_state = liveness.shutdown_state(context.holder)
+    if instance_state is None or context.best_claimant is None:
         return None
-    reason = f"EC2 reports that {_holder_name(context)} is {state}"
+    reason = f"EC2 reports that {_holder_name(context)} is {instance_state}"
     return _build_grant(context, "R060", context.best_claimant, reason)
 
 
@@ -208,7 +229,8 @@ def r061_holder_released(context: RuleContext) -> Decision | None:
 def r070_silent(context: RuleContext) -> Decision | None:
     """Fail over to a claiming node if the active node did not report in time.
 
-    The grant records the takeover, so that the arbiter can later detect a false positive.
+    The grant also records which node lost the IP. If that node keeps reporting without a restart,
+    the arbiter can then tell that the failover was a false positive.
     """
     if context.address.holder is None or context.best_claimant is None:
         return None
@@ -246,18 +268,20 @@ def r080_drift(context: RuleContext) -> Decision | None:
     """Move the IP back to the active node if that node's instance metadata no longer shows it.
 
     This repairs drift, which is a change made outside the arbiter, such as a manual reassociation.
-    The holder must still claim the IP. If another node also claims it and no earlier rule granted
-    that claim, the repair proceeds once the holder has responded to the challenge.
+    The holder must still claim the IP. If another node claims the IP too, the repair waits until
+    the holder has responded to that challenge with a new claim.
     """
     holder = context.holder
     if holder is None or holder.report is None or not context.is_claiming(holder):
         return None
     if context.claimants and not context.has_holder_responded:
         return None
+    # Do not undo a move by another resource agent, such as awseip.
     if liveness.is_moved_externally(holder, context.address.resource):
         return None
     address, public_ips = context.address, holder.report.public_ips
-    # Instance metadata never shows an overlay IP, which has no private IP index.
+    # There is no sign of drift if the metadata could not be read or shows the IP. The same goes for
+    # an overlay IP (a routed private IP; its index is None), which metadata never shows.
     if public_ips is None or address.private_ip_index is None or address.ip in public_ips:
         return None
     # Instance metadata lags behind a move, so a report from soon after the move proves nothing.
@@ -292,8 +316,10 @@ def r999_keep(context: RuleContext) -> Decision:
         if context.claimants:
             reason = f"the node that claims it {context.ineligible_reason(context.claimants[0])}"
         return Keep("R999", f"{summary}: {reason}", is_routine=not context.claimants)
-    left_s = (context.allowed_silence_ms(claimant) - context.holder_silence_ms(claimant)) / 1000
-    reason = f"{claimant.name} claims it, and {holder_name} has {left_s:.1f} s left to report"
+    remaining_s = (
+        context.allowed_silence_ms(claimant) - context.holder_silence_ms(claimant)
+    ) / 1000
+    reason = f"{claimant.name} claims it, and {holder_name} has {remaining_s:.1f} s left to report"
     return Keep("R999", f"{summary} for now: {reason}")
 
 
@@ -379,8 +405,10 @@ class RequestEnd:
 def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) -> str | None:
     """Return why a node cannot be the target of a failover request, or None if it can.
 
-    The reason is a phrase that follows the node's name. With `force`, the target only has to be
-    healthy, reporting and not outvoted by a partition with quorum; it may be in standby mode.
+    The reason is a phrase that follows the node's name.
+
+    With `force`, fewer checks apply, and the target is allowed to be in standby mode. The target
+    must still be healthy and reporting, and it must not lack quorum while another node has quorum.
     """
     if context.is_in_minority(target):
         for peer in context.state.verified_nodes.values():
@@ -397,11 +425,13 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
 
 
 def find_claiming_target(context: RuleContext, request: FailoverRequest) -> Node | None:
-    """Return the target of a failover request if it is ready to be granted the IP, or None.
+    """Return the target of a failover request if the target is ready to be granted the IP.
 
-    The target must have claimed the IP after both the request and the IP's last change, and its
-    network interface must be able to take the IP. A start that was already refused does not count,
-    because that start fails even if the IP is granted now.
+    The target must have claimed the IP after both the request and the IP's last change. Its network
+    interface must be able to take the IP. A claim does not count if the arbiter has already refused
+    it, because Pacemaker's start of the resource then fails even if the IP is granted now.
+
+    Return None if the target is not ready or is already the holder.
     """
     node = context.state.nodes.get(request.target)
     if node is None or node.report is None or node is context.holder:
@@ -417,11 +447,11 @@ def find_claiming_target(context: RuleContext, request: FailoverRequest) -> Node
 def is_group_served_by(context: RuleContext, target: Node) -> bool:
     """Return True if the whole resource group runs on `target` and EC2 has moved its IPs there."""
     return all(
-        member.holder is target
-        and member.address.phase is Phase.SETTLED
-        and member.is_claiming(target)
-        and member.resource_state(target) == "started"
-        for member in map(context.for_address, context.group)
+        ip_context.holder is target
+        and ip_context.address.phase is Phase.SETTLED
+        and ip_context.is_claiming(target)
+        and ip_context.resource_state(target) == "started"
+        for ip_context in map(context.for_address, context.group)
     )
 
 
@@ -430,17 +460,19 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
     target = context.state.nodes.get(request.target)
     if target is None:
         return RequestEnd(RequestOutcome.FAILED, f"{request.target} is no longer registered")
-    seconds = (context.now_ms - request.issued_at_ms) / 1000
-    # Only the target's agent knows the state of group members that have no floating IP.
+    elapsed_s = (context.now_ms - request.issued_at_ms) / 1000
+    # The resource group can include resources without a floating IP, which the arbiter cannot see.
+    # So if the target's agent reports progress on the request, wait until it reports "done".
     progress = target.report.request if target.report else None
     is_done = progress is None or progress.state == "done"
-    # A report from before the grant may describe a service that has been stopped since.
+    # Require a report from after the IP's last change. An older report might describe a service
+    # that has been stopped since.
     is_new_report = target.report and target.report.sent_at_ms > context.address.changed_at_ms
     if is_done and is_new_report and is_group_served_by(context, target):
-        summary = f"served by {target.name} after {seconds:.1f} s"
+        summary = f"served by {target.name} after {elapsed_s:.1f} s"
         return RequestEnd(RequestOutcome.COMPLETED, summary)
     if context.now_ms >= request.until_ms:
-        summary = f"{target.name} is still not serving after {seconds:.0f} s"
+        summary = f"{target.name} is still not serving after {elapsed_s:.0f} s"
         return RequestEnd(RequestOutcome.TIMED_OUT, summary)
     reason = _find_failure_reason(context, request, target)
     return RequestEnd(RequestOutcome.FAILED, f"{target.name} {reason}") if reason else None
@@ -451,15 +483,18 @@ def build_failback_request(
 ) -> FailoverRequest | None:
     """Build a request that returns the IP to its previous node after an unsuccessful request.
 
-    This is necessary only if the IP has already moved and the cluster is paused, because the
-    automatic rules cannot move the IP back during a pause. Return None in all other cases, and if
-    there is no previous node. The new request has the same timeout as the original.
+    Normally the automatic rules move the IP back, but they do not move IPs during a pause. So a new
+    request is needed only if the IP has already moved and the cluster is paused. Return None in all
+    other cases, and if there is no previous node to return to.
+
+    The new request does not use `force`, and it has the same timeout as the original request.
     """
     has_moved = any(address.holder == request.target for address in context.group)
     if not (has_moved and context.is_paused) or request.previous_holder in ("", request.target):
         return None
     until_ms = context.now_ms + request.until_ms - request.issued_at_ms
-    # The original ID is truncated so that the new ID stays within the length limit.
+    # The original ID is cut to 58 characters so that the suffix fits within the length limit of
+    # IDs.
     failback_id = f"{request.id[:58]}-back"
     return FailoverRequest(failback_id, request.previous_holder, False, context.now_ms, until_ms)
 
@@ -482,10 +517,12 @@ def _find_failure_reason(
         return "was refused by EC2; `eip-arbiter doctor` shows the cause"
     if progress and progress.id == request.id and progress.state == "failed":
         return f"did not take over: its agent reports {quote_untrusted(progress.detail)}"
-    # The move may have interrupted the target's own connection to AWS, so missing reports are not a
-    # failure yet.
+    # An IP has just moved to the target, which can interrupt the target's own connection to AWS.
+    # Missing reports are expected for a while, so skip the remaining checks.
     if any(context.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
         return None
+    # An agent reports progress as soon as it has read the request. So a report without progress
+    # shows that the request was still unread when the report was sent.
     unread_for_ms = report.sent_at_ms - request.issued_at_ms if report and not progress else 0
     if unread_for_ms >= REQUEST_READ_TIMEOUT_MS:
         return "has not read the request; `eip-agent doctor` on that node shows the cause"

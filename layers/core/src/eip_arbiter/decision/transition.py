@@ -42,16 +42,19 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
     """Return the address as it will be after the change is committed.
 
     Raises:
-        InvariantViolatedError: The term does not increase by exactly one per grant (invariant I1),
-            the holder changes without a grant, or an automatic grant is not based on any report
-            (both invariant I3).
+        InvariantViolatedError: The change violates invariant I1 or I3. I1 requires that a grant
+            increases the term by exactly one and that no other change affects the term. I3 requires
+            that only a grant changes the holder, and that every grant except a manual move is based
+            on a report.
     """
     updated = _build_next_address(address, change, policy, now_ms)
     is_grant = isinstance(change, Grant)
+    # `is_grant` counts as 1 for a grant and as 0 otherwise.
     if updated.term != address.term + is_grant:
         raise InvariantViolatedError(f"I1: term {address.term} -> {updated.term} by {change.rule}")
     if updated.holder != address.holder and not is_grant:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
+    # `read_set` lists the reports that the change is based on.
     if is_grant and not change.read_set and change.rule != MANUAL_RULE:
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
     return updated
@@ -67,6 +70,8 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
     deadline_ms = now_ms + policy.move_timeout_ms
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
+    # The change is a grant. It is an automatic failover if it takes the IP from another node and no
+    # operator asked for it.
     is_failover = address.holder not in (None, change.holder) and change.rule not in OPERATOR_RULES
     is_within_hour = now_ms - address.granted_at_ms < HOUR_MS
     recent_failovers = address.consecutive_failovers if is_within_hour else 0
@@ -77,14 +82,17 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         phase=Phase.MOVING,
         deadline_ms=deadline_ms,
         changed_at_ms=now_ms,
+        # A drift repair only returns the IP to its holder, so it keeps the time of the grant.
         granted_at_ms=address.granted_at_ms if change.rule == DRIFT_RULE else now_ms,
         rule=change.rule,
         target_stopped=False,
         discovered_at_ms=0,
         is_foreign=False,
-        consecutive_failovers=recent_failovers + 1 if is_failover else 0,
+        consecutive_failovers=(recent_failovers + 1) if is_failover else 0,
         takeovers=change.takeovers or address.takeovers,
-        # Refusals by EC2 or for an unusable interface remain true under the new grant.
+        # The stored replies to nodes concern the old grant and are dropped. Two kinds of refusal do
+        # not depend on the grant and are kept: EC2 denied a move to the node, or the node's network
+        # interface cannot take the IP.
         replies={
             instance_id: reply
             for instance_id, reply in address.replies.items()
@@ -94,10 +102,11 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
 
 
 def with_request(address: Address, request: FailoverRequest | None) -> Address:
-    """Return the address with its pending failover request replaced, or removed if None.
+    """Return the address with `request` as its pending failover request.
 
-    The fingerprint of the previous request is remembered, so that a retry of that request has no
-    effect.
+    Pass None to remove the pending request. If this ends a previous request, that request's
+    fingerprint (a short hash) is stored. If a client sends the ended request again, the arbiter
+    then recognizes it and does not run it a second time.
     """
     previous = address.request
     if previous is None or (request and request.id == previous.id):
@@ -108,7 +117,8 @@ def with_request(address: Address, request: FailoverRequest | None) -> Address:
 
 def confirm_move(address: Address, association_id: str, interface_id: str, now_ms: int) -> Address:
     """Return the address as it is after EC2 has confirmed the move to the current holder."""
-    # If a drift repair finds the association unchanged, the IP had never left the holder.
+    # A drift repair moves the IP back to a holder that reported the IP as missing. If the
+    # association ID is unchanged afterward, the IP had never left the holder.
     was_false_drift = address.rule == DRIFT_RULE and association_id == address.association_id
     return replace(
         address,
@@ -116,6 +126,6 @@ def confirm_move(address: Address, association_id: str, interface_id: str, now_m
         association_id=association_id,
         interface_id=interface_id,
         changed_at_ms=now_ms,
-        false_drift_count=address.false_drift_count + 1 if was_false_drift else 0,
+        false_drift_count=(address.false_drift_count + 1) if was_false_drift else 0,
         throttled=False,
     )
