@@ -1,5 +1,5 @@
 """The reconciler, a Lambda function that checks every cluster once a minute.
 
 The reconciler compares the stored state with EC2, sends alerts about problems, and resumes stalled
-moves. It does not move floating IPs itself, but hands each move to the arbitration function.
+moves. To move a floating IP, the reconciler calls the `arbitration` package in its own process.
 """
