@@ -168,3 +168,17 @@ def test_require_address_tag_is_applied_to_a_granted_address() -> None:
         ("chosen", "203.0.113.1 (eip) has a new start policy: its service waits for it")
     ]
     assert plan_sync(state(plan.addresses["eip"]), (tagged,)).changes == ()
+
+
+@pytest.mark.parametrize(
+    "tagged",
+    [(tag("eip", 1, 1), tag("vip", 2, 0)), (tag("vip", 1, 0), tag("eip", 2, 1))],
+    ids=["swapped indexes", "swapped names"],
+)
+def test_ungranted_address_is_kept_when_its_new_tags_conflict_with_a_granted_address(
+    tagged: tuple[Address, ...],
+) -> None:
+    before = state(entry("eip", 1), tag("vip", 2, 1))
+    plan = plan_sync(before, tagged)
+    assert plan.addresses == before.addresses
+    assert len(plan.tag_errors) == 2

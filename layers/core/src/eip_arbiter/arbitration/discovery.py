@@ -520,7 +520,7 @@ def plan_sync(
         stored = _find_stored(state, tag, tagged_ids)
         if stored is None:
             additions.append(tag)
-        elif stored.rule or not _list_mismatches(stored, tag):
+        elif stored.rule or not _list_mismatches(stored, tag) or _is_taken(state, tag):
             _update_address(plan, stored, tag)
         else:
             # The IP was never granted, so no node depends on it. Replace it with the tagged IP.
@@ -532,6 +532,13 @@ def plan_sync(
     for tag in additions:
         _add_address(plan, state, tag, tagged_ids)
     return plan
+
+
+def _is_taken(state: ClusterState, tag: Address) -> bool:
+    """Return True if an IP that has been granted uses the tagged resource name or index."""
+    granted = [address for address in state.addresses.values() if address.rule]
+    indexes = {address.private_ip_index for address in granted} - {None}
+    return tag.private_ip_index in indexes or any(a.resource == tag.resource for a in granted)
 
 
 def _find_stored(state: ClusterState, tag: Address, tagged_ids: Collection[str]) -> Address | None:
