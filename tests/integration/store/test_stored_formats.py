@@ -99,3 +99,9 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
         assert is_dataclass(codec._record_type)  # noqa: SLF001
         unstored = {field.name for field in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
         assert unstored <= {"silences"}
+
+
+def test_history_entry_from_an_earlier_version_is_readable() -> None:
+    item = {"sk": "history#1#2#eip#3#grant", "sentence": "R070: n2 gets it", "evidence": "{}"}
+    decoded = fleet_store._decode_history("web", item)  # noqa: SLF001 - no table is needed
+    assert decoded.message == "R070: n2 gets it"

@@ -362,7 +362,8 @@ def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
         term=int(term),
         at_ms=int(at_ms),
         kind=kind,
-        message=strip_rule_prefix(item["message"], rule),
+        # Entries are kept for 90 days, and earlier versions stored the text under "sentence".
+        message=strip_rule_prefix(item.get("message", item.get("sentence", "")), rule),
         evidence=item["evidence"],
         rule=rule,
         facts=HistoryFacts.from_json(item.get("facts", {})),
