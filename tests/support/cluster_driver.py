@@ -88,7 +88,7 @@ class Cluster:
         """
         return self.claims(node, next_report_within_ms=30_000, **changes)
 
-    def default_entry(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
+    def put(self, report: NodeReport, principal: str | None = None, **entry: Any) -> str:
         """Publish a report on the event bus as its agent would, and return the event's ID."""
         node = next(n for n in self.world.nodes.values() if n.instance_id == report.instance_id)
         source = build_event_source("aws", self.aws.region, self.aws.account_id, report.instance_id)
