@@ -125,7 +125,7 @@ def test_force_overrides_standby_mode_but_not_maintenance_mode(
     with pytest.raises(RefusedError, match="n2 is in maintenance mode, so it cannot take over"):
         local.order(web, force=True, dry_run=dry_run)
     local.hear(web.stands_by("n2", pacemaker=replace(online, state="standby")))
-    with pytest.raises(RefusedError, match="n2 is in standby mode; `force`"):
+    with pytest.raises(RefusedError, match="n2 is in standby mode; use `force`"):
         local.order(web, dry_run=dry_run)
     local.order(web, force=True, dry_run=dry_run)
     assert (web.address.request is None) == dry_run

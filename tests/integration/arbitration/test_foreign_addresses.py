@@ -143,7 +143,7 @@ class TestAttackerWithTagPermissions:
         self, blocked_cluster: Cluster, local: Local
     ) -> None:
         report_start(blocked_cluster, "failed")
-        with pytest.raises(RefusedError, match="outside this cluster; `force`"):
+        with pytest.raises(RefusedError, match="outside this cluster; use `force`"):
             local.order(blocked_cluster)
         local.order(blocked_cluster, force=True)
         assert report_start(blocked_cluster, "failed") == UNBLOCKED

@@ -110,7 +110,7 @@ class TestNodeWithItsOwnElasticIp:
         local.hear(cluster.stands_by("n1"))
         for action in ("move-ip", "failover"):
             request = {"action": action, "cluster": cluster.id, "target": "n2", "dry_run": True}
-            with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; `force`"):
+            with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; use `force`"):
                 local.operate(request)
             assert local.operate({**request, "force": True})["outcome"] == "would-move"
 

@@ -110,6 +110,6 @@ def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
         "active_node": "n1",
         "target": "n2",
     }
-    with pytest.raises(RefusedError, match=f"n2 {MISSING_IP_MESSAGE}; `force`"):
+    with pytest.raises(RefusedError, match=f"n2 {MISSING_IP_MESSAGE}; use `force`"):
         local.operate(request)
     assert local.operate({**request, "force": True})["outcome"] == "accepted"
