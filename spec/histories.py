@@ -57,9 +57,7 @@ _WHY = {
     BY_HAND: re.compile(r"by hand"),
 }
 _TAGS = {
-    TAKEN_OUT: re.compile(
-        r"(?P<who>\S+) \(i-\w+\) (?:lost its tag|is tagged \S+) and was removed "
-    ),
+    TAKEN_OUT: re.compile(r"(?P<who>\S+) \(i-\w+\) (?:lost its tag|is tagged \S+): it has no say "),
     ADDED: re.compile(r"\S+ \(.*\) is tagged for this cluster"),
 }
 
