@@ -17,7 +17,7 @@ def test_pause_blocks_a_move_and_resume_runs_it_immediately(cluster: Cluster) ->
     blocked = cluster.say(cluster.keeps_claiming("n2", lost=()))
     assert rules(blocked) == ["R010"]
     (entry,) = lines(blocked)
-    assert "R061: n2 gets" in entry["details"]
+    assert "R061 would apply: n2 gets" in entry["details"]
     assert cluster.world.holder() == "n1"
     assert cluster.operate("resume")["outcome"] == "resumed"
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
