@@ -65,7 +65,8 @@ class Vote(NamedTuple):
     Attributes:
         state: `LENT`, `KEPT`, `RECALLED` or `REFUSED`.
         ring: The `ring` of the ballot that this reply is for.
-        votes_returned: The `votes_returned` of that ballot.
+        votes_returned: How many times the node had given the vote back when it sent that ballot.
+            Together with `ring`, this count identifies the ballot.
         at_ms: When the arbiter gave the vote, in milliseconds since the epoch; 0 if it refused.
     """
 

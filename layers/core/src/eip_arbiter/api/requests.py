@@ -75,7 +75,7 @@ class RefusedError(Exception):
     The message consists of the reason and an optional hint that tells the operator what to do.
 
     Attributes:
-        code: The reason for the refusal, as a code.
+        code: The kind of refusal, for programs.
         reason: The message without the hint, so that a client can add its own hint.
     """
 
@@ -86,7 +86,11 @@ class RefusedError(Exception):
         self.code, self.reason = code, reason
 
     def to_json(self) -> dict[str, Any]:
-        """Return the API response. It has `reason` only if `force` could override the refusal."""
+        """Return the API response, which always has the code and the full message.
+
+        If `force` could override the refusal, the response also has the message without its hint,
+        under the key `reason`.
+        """
         response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
         if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
             response["reason"] = self.reason

@@ -447,9 +447,10 @@ class Arbiter:
         """
         address = state.addresses[resource]
         if self._is_move_blocked(state, address):
-            # The rules do not start a blocked move, but a repair does not go through the rules.
+            # The move would take the address from a node that might be serving. The rules check
+            # for this too, but a repair bypasses them.
             # Leave the address MOVING, so that R031 resumes the move later.
-            return self._record_attempt(state, address, (), retry_soon=True) or state
+            return self._record_attempt(state, address, flushed=(), retry_soon=True) or state
         started_ms = self.clock()
         try:
             mover = Mover(self.providers, self.policy, self.clock, self.ends_at_ms)

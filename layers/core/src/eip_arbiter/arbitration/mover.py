@@ -227,9 +227,10 @@ class Mover:
         return None
 
     def _compute_describe_delay_ms(self, address: Address) -> int:
-        """Return a delay for a second lookup that leaves enough time for the move afterward.
+        """Return how long to wait before repeating a Describe call whose result might be stale.
 
-        The result is negative if there is no time for a second lookup.
+        The delay leaves enough time for the move afterward. The result is negative if there is no
+        time for a second Describe call.
         """
         ends_at_ms = address.deadline_ms
         if self.ends_at_ms is not None:

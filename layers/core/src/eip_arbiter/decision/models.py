@@ -728,7 +728,13 @@ class ClusterState:
         )
 
     def with_pause(self, until_ms: int, by: str = "", replaced: str = "") -> ClusterState:
-        """Return a copy that is paused until this time, or not paused if the time is 0."""
+        """Return a copy that is paused until this time, or not paused if the time is 0.
+
+        Args:
+            until_ms: The end of the pause, in milliseconds since the epoch.
+            by: Who requested the pause.
+            replaced: A description of the earlier pause that this pause replaces, if any.
+        """
         return replace(self, paused_until_ms=until_ms, paused_by=by, replaced_pause=replaced)
 
     def without_entries(self, versions: Collection[int]) -> ClusterState:

@@ -107,14 +107,14 @@ class _ReplyBuilder:
         context: The facts about the IP.
         node: The node to reply to.
         report: The node's last report, which is fresh.
-        state: The state of the IP's resource in that report.
+        resource: The state of the IP's resource in that report.
         previous_reply: The stored reply to the node. Its reason is "" if there is none.
     """
 
     context: RuleContext
     node: Node
     report: LastReport
-    state: ResourceState
+    resource: ResourceState
     previous_reply: Reply
 
     def build_reply(self, reason: str) -> Reply:
@@ -129,12 +129,14 @@ class _ReplyBuilder:
     @property
     def _is_same_claim(self) -> bool:
         """Return True if the previous reply was for the node's current start."""
-        return self.previous_reply.is_for_claim((self.report.incarnation, self.state.claim or 0))
+        return self.previous_reply.is_for_claim((self.report.incarnation, self.resource.claim or 0))
 
     @property
     def _is_banned(self) -> bool:
         """Return True if the node's start has failed and Pacemaker still bans the node for it."""
-        return self.state.claim is not None and self.state.state not in liveness.CLAIMING_STATES
+        return (
+            self.resource.claim is not None and self.resource.state not in liveness.CLAIMING_STATES
+        )
 
     def choose_reason(self, *, is_split_brain: bool) -> str | None:
         """Return the reason for the node's reply, or None if the node needs no reply.
@@ -151,7 +153,9 @@ class _ReplyBuilder:
             # Only an unusable interface blocks the target of an operator's failover request.
             reason = self._interface_reason()
         elif self.node.instance_id not in self.context.state.verified_nodes:
-            has_waited = self.state.claim is not None and self.state.for_ms >= PEER_DISCOVERY_MS
+            has_waited = (
+                self.resource.claim is not None and self.resource.for_ms >= PEER_DISCOVERY_MS
+            )
             reason = reasons.UNVERIFIED if has_waited or self._is_banned else None
         else:
             reason = self._blocking_reason() or self._conflict_reason(is_split_brain)
@@ -177,11 +181,13 @@ class _ReplyBuilder:
         is_in_metadata = address.ip in (self.report.public_ips or ())
         might_have_ip = is_in_metadata or address.interface_id == self.node.interface_id
         is_denied = address.is_denied and not might_have_ip
-        wants_ip = self.state.claim is not None or self.state.state in liveness.CLAIMING_STATES
+        wants_ip = (
+            self.resource.claim is not None or self.resource.state in liveness.CLAIMING_STATES
+        )
         if is_denied and wants_ip and _has_usable_standby(context):
             return reasons.EC2_DENIED
         is_slow = address.throttled or context.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
-        is_waiting = self.state.claim is not None and not self._is_banned
+        is_waiting = self.resource.claim is not None and not self._is_banned
         has_ip = is_in_metadata and address.interface_id == self.node.interface_id
         is_start_allowed = not address.require_address or has_ip
         return reasons.START_EARLY if is_waiting and is_slow and is_start_allowed else None
@@ -192,14 +198,14 @@ class _ReplyBuilder:
         Return None if there is no such reason, or if the node is neither waiting nor banned.
         """
         context = self.context
-        if self.state.claim is None:
+        if self.resource.claim is None:
             return None
         if self.node.nofailover:
             return reasons.NOFAILOVER
         # A pause does not block a node to which part of the resource group has already moved.
         if context.is_paused and not context.has_latest_group_grant(self.node):
             return reasons.PAUSED
-        has_waited = self.state.for_ms >= EC2_REFRESH_WAIT_MS
+        has_waited = self.resource.for_ms >= EC2_REFRESH_WAIT_MS
         if context.address.is_foreign and (self._is_banned or has_waited):
             return reasons.IN_USE_ELSEWHERE
         if not self._is_banned:
@@ -220,9 +226,9 @@ class _ReplyBuilder:
         is refused only after it has waited long enough for a refresh of that data. Return None
         until then, and if the interface is usable.
         """
-        is_waiting = self.state.claim is not None and not self._is_banned
+        is_waiting = self.resource.claim is not None and not self._is_banned
         problem = self.node.interface_problem(self.context.address.private_ip_index)
-        has_waited = self.state.for_ms >= EC2_REFRESH_WAIT_MS
+        has_waited = self.resource.for_ms >= EC2_REFRESH_WAIT_MS
         return reasons.UNUSABLE_INTERFACE if problem and is_waiting and has_waited else None
 
     def _is_retry_due(self) -> bool:
@@ -258,8 +264,8 @@ class _ReplyBuilder:
             # the cutoff is a little later.
             is_quorate = self.report.quorum_mode in EXCLUSIVE_QUORUM_MODES and self.report.quorate
             quorum_delay_ms = QUORUM_LOSS_DELAY_MS if is_quorate else 0
-            cutoff_ms = self.report.received_at_ms - self.state.for_ms + quorum_delay_ms
-            has_responded = self.state.claim is None or holder.report.received_at_ms > cutoff_ms
+            cutoff_ms = self.report.received_at_ms - self.resource.for_ms + quorum_delay_ms
+            has_responded = self.resource.claim is None or holder.report.received_at_ms > cutoff_ms
             was_refused = previous_reply.reason == reasons.SPLIT_BRAIN and self._is_same_claim
             if was_refused or (is_split_brain and has_responded):
                 return reasons.SPLIT_BRAIN

@@ -521,7 +521,7 @@ class _ProblemFinder:
             yield replace(problem, since_ms=request.issued_at_ms, remediation=remediation)
 
     def _check_split_brain(self, context: RuleContext) -> Iterator[Problem]:
-        """Yield a problem if the holder runs the service while other nodes act without it."""
+        """Yield a problem if the holder runs the service and standby nodes cannot reach it."""
         holder = context.holder
         if holder is None or unreachable_reason(context, holder) or not context.is_claiming(holder):
             return

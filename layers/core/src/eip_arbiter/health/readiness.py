@@ -221,7 +221,7 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
 
 
 def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
-    """Return the sorted names of the nodes that could not request the quorum device's vote.
+    """Return the sorted names of the nodes that are unable to use the quorum device.
 
     The quorum device is the arbiter's vote in Corosync. A node's report has a `ballot` only if the
     node uses the quorum device. The list is empty unless at least one reachable node uses the
@@ -234,7 +234,7 @@ def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
     ):
         return []
     return sorted(
-        # A `ring` of 0 means that the node's quorum device is missing or not working.
+        # A `ring` of 0 means that the node's agent cannot pass the vote on to Corosync.
         node.name
         for node in nodes
         if unreachable_reason(context, node) or not node.ballot.ring
