@@ -75,7 +75,7 @@ BUGS = (
         file=f"{_ARBITER}/decision/context.py",
         original="2 if self.is_in_minority(claimant) else 1",
         faulty="1",
-        test=f"{_RULE_EXAMPLE}[cut-off-minority-waits-twice-as-long]",
+        test=f"{_RULE_EXAMPLE}[minority-partition-waits-twice-as-long]",
     ),
     Bug(
         id="D4",

@@ -24,7 +24,7 @@ from unit.decision.expected import granted_to, kept, order
 
 
 class TestR020FailoverRequest:
-    """Cases that tests/unit/rules/corpus/r020-order.yaml does not cover."""
+    """Cases that tests/unit/rules/corpus/r020-failover-request.yaml does not cover."""
 
     def test_target_whose_start_was_already_refused_does_not_get_the_ip(self) -> None:
         at = address(request=order(), replies=refused(N2))

@@ -16,7 +16,7 @@ sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "l
 
 from unit.rules.reading import CORPUS, Scenario, corpus, found  # noqa: E402 - needs sys.path
 
-_MESSAGE_KEY = "\n    sentence: "
+_MESSAGE_KEY = "\n    message: "
 
 
 def main() -> int:
@@ -42,10 +42,10 @@ def main() -> int:
 def _get_accepted_message(scenario: Scenario) -> str | None:
     """Return the scenario's current message, or None if more than the message has changed."""
     actual, expected = found(scenario), scenario.expected
-    if replace(actual, sentence=expected.sentence) != expected:
+    if replace(actual, message=expected.message) != expected:
         sys.stderr.write(f"{scenario.name}: {expected} is now {actual}\n")
         return None
-    return actual.sentence
+    return actual.message
 
 
 if __name__ == "__main__":

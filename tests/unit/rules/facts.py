@@ -37,14 +37,14 @@ def node_from(section: Section, number: int, name: str, names: tuple[str, ...]) 
     if not section.flag("reported", default=True):
         section.end()
         return node
-    challenge_duration = section.take("in_alarm_for")
+    challenge_duration = section.take("challenging_for")
     incarnation = section.whole("incarnation", 1)
     ec2_event = _ec2_event(section, incarnation)
     node = replace(
         node,
         report=_report(section, number, name, names, incarnation),
         challenge_since_ms=challenge_duration
-        and NOW - duration_ms(f"{section.where}.in_alarm_for", challenge_duration),
+        and NOW - duration_ms(f"{section.where}.challenging_for", challenge_duration),
         ec2_event=ec2_event,
     )
     section.end()
@@ -62,7 +62,7 @@ def _report(
     ips = section.take("public_ips", "unknown")
     resources = section.section("resources").rest() or {"eip": "stopped for 60 s"}
     return LastReport(
-        received_at_ms=NOW - section.ago_ms("heard", "0 s ago"),
+        received_at_ms=NOW - section.ago_ms("received", "0 s ago"),
         incarnation=incarnation,
         seq=100 + number,
         next_report_within_ms=section.duration_ms("next_within", "10 s"),
@@ -86,7 +86,7 @@ def _state(where: str, text: str) -> ResourceState:
     text, _, group = text.partition(" in ")
     state, _, lasting = text.partition(" for ")
     if state not in RESOURCE_STATES:
-        raise CorpusError(f"{where}: {state!r} is none of {', '.join(RESOURCE_STATES)}")
+        raise CorpusError(f"{where}: {state!r} is not one of {', '.join(RESOURCE_STATES)}")
     return ResourceState(state, duration_ms(where, lasting), group=group)
 
 
@@ -94,7 +94,7 @@ def choice(section: Section, key: str, default: str, allowed: tuple[str, ...]) -
     """Take a string that must be one of `allowed`."""
     value = section.text(key, default)
     if value not in allowed:
-        raise CorpusError(f"{section.where}.{key}: {value!r} is none of {', '.join(allowed)}")
+        raise CorpusError(f"{section.where}.{key}: {value!r} is not one of {', '.join(allowed)}")
     return value
 
 
@@ -104,7 +104,7 @@ def _ec2_event(section: Section, incarnation: int) -> InstanceStateEvent | None:
     ec2_section = section.section("ec2")
     event = InstanceStateEvent(
         state=choice(ec2_section, "state", "", INSTANCE_STATES),
-        at_ms=NOW - ec2_section.ago_ms("heard", "50 ms ago"),
+        at_ms=NOW - ec2_section.ago_ms("received", "50 ms ago"),
         incarnation=ec2_section.whole("incarnation", incarnation),
     )
     ec2_section.end()
@@ -116,9 +116,9 @@ def address_from(
 ) -> Address:
     """Build the cluster's `number`th address. `instances` maps node keys to instance IDs."""
     holder = section.text("holder")
-    request = section.section("order") if section.has("order") else None
+    request = section.section("request") if section.has("request") else None
     refusal = section.section("refused") if section.has("refused") else None
-    instance = None if holder == "nobody" else instances.get(holder, holder)
+    instance = None if holder == "none" else instances.get(holder, holder)
     found_on = instances.get(section.text("found_on", holder), instance)
     address = Address(
         resource=resource,

@@ -23,7 +23,7 @@ class Section:
 
     def __init__(self, where: str, value: Any) -> None:
         if not isinstance(value, dict):
-            raise CorpusError(f"{where}: a mapping is wanted, not {value!r}")
+            raise CorpusError(f"{where}: a mapping is required, not {value!r}")
         self.where = where
         self._left: dict[str, Any] = dict(value)
 
@@ -51,7 +51,7 @@ class Section:
         """Take a list of strings."""
         value = self.take(key, list(default))
         if not isinstance(value, list) or not all(isinstance(entry, str) for entry in value):
-            raise CorpusError(f"{self.where}.{key}: a list of strings is wanted, not {value!r}")
+            raise CorpusError(f"{self.where}.{key}: a list of strings is required, not {value!r}")
         return tuple(value)
 
     def duration_ms(self, key: str, default: str | None = None) -> int:
@@ -95,7 +95,7 @@ class Section:
         # Compare the exact type, because `bool` is a subclass of `int`.
         if not isinstance(value, expected_type) or type(value) is not expected_type:
             raise CorpusError(
-                f"{self.where}.{key}: {expected_type.__name__} is wanted, not {value!r}"
+                f"{self.where}.{key}: {expected_type.__name__} is required, not {value!r}"
             )
         return value
 
@@ -108,5 +108,5 @@ def duration_ms(where: str, text: str) -> int:
     """
     match = _DURATION.fullmatch(text)
     if not match:
-        raise CorpusError(f"{where}: {text!r} is no duration such as `3 s` or `500 ms`")
+        raise CorpusError(f"{where}: {text!r} is not a duration such as `3 s` or `500 ms`")
     return round(float(match[1]) * UNITS_MS[match[2]])

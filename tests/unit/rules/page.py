@@ -22,7 +22,7 @@ HEAD = """# Rules
 id in the history. `make docs` generates this page from the code and from the tests' scenarios.*
 
 The first rule that applies decides. [Design](design.md#rules) has all of them in one table. Each
-example below is a test: first the situation, then the arbiter's own sentence. What an example does
+example below is a test: first the situation, then the arbiter's message. What an example does
 not mention is healthy, and every node has just reported.
 """
 
@@ -58,19 +58,19 @@ def _format_rule(rule: str, summary: str) -> Iterator[str]:
 
 
 def _format_match(scenario: Scenario) -> str:
-    return f"- **{scenario.name}**: {scenario.says}  \n  {_format_message(scenario)}"
+    return f"- **{scenario.name}**: {scenario.description}  \n  {_format_message(scenario)}"
 
 
 def _format_near_miss(scenario: Scenario) -> str:
     fact = scenario.but[0]
     return (
-        f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: {scenario.says}  \n"
+        f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: {scenario.description}  \n"
         f"  {scenario.expected.rule}: {_format_message(scenario)}"
     )
 
 
 def _format_message(scenario: Scenario) -> str:
-    return f"*{scenario.expected.sentence}*"
+    return f"*{scenario.expected.message}*"
 
 
 if __name__ == "__main__":

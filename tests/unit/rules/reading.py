@@ -31,16 +31,16 @@ class Expected:
     Attributes:
         rule: The ID of the rule that decides.
         kind: `keep`, `update`, `grant` or `resume`.
-        sentence: The decision's message.
+        message: The decision's message.
         to: The scenario's key for the node that gets the grant, or None.
-        calm: Whether the decision is routine.
+        routine: Whether the decision is routine.
     """
 
     rule: str
     kind: str
-    sentence: str
+    message: str
     to: str | None
-    calm: bool
+    routine: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Scenario:
 
     Attributes:
         name: The scenario's unique name.
-        says: The description of the situation.
+        description: The description of the situation.
         snapshot: The cluster's state.
         resource: The resource whose address is decided.
         policy: The policy that the rules use.
@@ -62,7 +62,7 @@ class Scenario:
     """
 
     name: str
-    says: str
+    description: str
     snapshot: ClusterState
     resource: str
     policy: Policy
@@ -114,7 +114,7 @@ def read(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
     paused_ms = root.duration_ms("paused_for", "0 s")
     scenario = Scenario(
         name=root.text("name"),
-        says=root.text("says"),
+        description=root.text("description"),
         snapshot=ClusterState(
             cluster_id="web",
             version=12,
@@ -140,9 +140,9 @@ def expanded(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
     if "like" not in entry:
         return entry
     if entry["like"] not in raw:
-        raise CorpusError(f"{name}: is like {entry['like']!r}, which is no scenario")
+        raise CorpusError(f"{name}: is like {entry['like']!r}, which is not a scenario")
     base = copy.deepcopy(expanded(entry["like"], raw))
-    for key in ("like", "but", "narrowly_not", "says", "expect"):
+    for key in ("like", "but", "narrowly_not", "description", "expect"):
         base.pop(key, None)
     for path, value in entry.get("but", {}).items():
         *parents, last = path.split(".")
@@ -150,7 +150,7 @@ def expanded(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
         for parent in parents:
             place = place.setdefault(parent, {})
         place[last] = value
-    unknown = set(entry) - {"name", "says", "like", "but", "narrowly_not", "expect"}
+    unknown = set(entry) - {"name", "description", "like", "but", "narrowly_not", "expect"}
     if unknown:
         raise CorpusError(f"{name}: changes belong under `but`: {', '.join(sorted(unknown))}")
     return {**base, **entry}
@@ -160,9 +160,9 @@ def _expected(section: Section) -> Expected:
     expected = Expected(
         rule=section.text("rule"),
         kind=choice(section, "kind", "", ("keep", "update", "grant", "resume")),
-        sentence=section.text("sentence"),
+        message=section.text("message"),
         to=section.take("to"),
-        calm=section.flag("calm", default=False),
+        routine=section.flag("routine", default=False),
     )
     section.end()
     return expected
@@ -175,7 +175,7 @@ def found(scenario: Scenario) -> Expected:
     return Expected(
         rule=decision.rule,
         kind=type(decision).__name__.lower(),
-        sentence=decision.message,
+        message=decision.message,
         to=to,
-        calm=getattr(decision, "is_routine", False),
+        routine=getattr(decision, "is_routine", False),
     )

@@ -77,7 +77,7 @@ def test_every_message_is_one_line_that_names_the_address_or_request() -> None:
     for scenario in corpus().values():
         address = scenario.snapshot.addresses[scenario.resource]
         label = f"{address.ip} ({address.resource})"
-        decision_message = scenario.expected.sentence
+        decision_message = scenario.expected.message
         assert label in decision_message or "failover request ops-1 ended" in decision_message, (
             scenario.name
         )
@@ -94,10 +94,10 @@ class TestStrictness:
 
     GOOD: dict[str, Any] = {  # noqa: RUF012 - read only
         "name": "a",
-        "says": "All is well.",
+        "description": "All is well.",
         "nodes": {"n1": {"resources": {"eip": "started for 60 s"}}, "n2": {}},
         "addresses": {"eip": {"holder": "n1"}},
-        "expect": {"rule": "R999", "kind": "keep", "sentence": "", "calm": True},
+        "expect": {"rule": "R999", "kind": "keep", "message": "", "routine": True},
     }
 
     def test_valid_scenario_is_read(self) -> None:
@@ -107,17 +107,20 @@ class TestStrictness:
         ("change", "message"),
         [
             ({"nods": {}}, "unknown: nods"),
-            ({"nodes": {"n1": {"herd": "3 s ago"}, "n2": {}}}, "nodes.n1: unknown: herd"),
-            ({"nodes": {"n1": {"heard": "3 s"}, "n2": {}}}, "neither `... ago` nor `in ...`"),
-            ({"nodes": {"n1": {"heard": "3s ago"}, "n2": {}}}, "is no duration"),
-            ({"nodes": {"n1": {"pacemaker": "up"}, "n2": {}}}, "'up' is none of"),
-            ({"nodes": {"n1": {"quorate": 1}, "n2": {}}}, "bool is wanted"),
-            ({"nodes": {"n1": {"resources": {"eip": "up for 1 s"}}, "n2": {}}}, "'up' is none of"),
+            ({"nodes": {"n1": {"recieved": "3 s ago"}, "n2": {}}}, "nodes.n1: unknown: recieved"),
+            ({"nodes": {"n1": {"received": "3 s"}, "n2": {}}}, "neither `... ago` nor `in ...`"),
+            ({"nodes": {"n1": {"received": "3s ago"}, "n2": {}}}, "is not a duration"),
+            ({"nodes": {"n1": {"pacemaker": "up"}, "n2": {}}}, "'up' is not one of"),
+            ({"nodes": {"n1": {"quorate": 1}, "n2": {}}}, "bool is required"),
+            (
+                {"nodes": {"n1": {"resources": {"eip": "up for 1 s"}}, "n2": {}}},
+                "'up' is not one of",
+            ),
             ({"addresses": {"eip": {"holder": "n1", "tern": 3}}}, "unknown: tern"),
-            ({"addresses": {"eip": {}}}, "holder: str is wanted"),
+            ({"addresses": {"eip": {}}}, "holder: str is required"),
             ({"policy": {"answer": 3}}, "policy: unknown: answer"),
-            ({"expect": {"rule": "R999", "kind": "kept", "sentence": ""}}, "'kept' is none of"),
-            ({"like": "b"}, "which is no scenario"),
+            ({"expect": {"rule": "R999", "kind": "kept", "message": ""}}, "'kept' is not one of"),
+            ({"like": "b"}, "which is not a scenario"),
         ],
         ids=lambda value: value if isinstance(value, str) else "",
     )
@@ -126,7 +129,7 @@ class TestStrictness:
             read("a", {"a": self.GOOD | change})
 
     def test_derived_scenario_must_list_changes_under_but(self) -> None:
-        derived = {"name": "b", "says": "", "like": "a", "expect": {}, "paused_for": "3 s"}
+        derived = {"name": "b", "description": "", "like": "a", "expect": {}, "paused_for": "3 s"}
         with pytest.raises(CorpusError, match="belong under `but`: paused_for"):
             read("b", {"a": self.GOOD, "b": derived})
 

@@ -1,90 +1,95 @@
 - name: a-move-is-under-way
-  says: An invocation has granted the address to n2 and is calling EC2.
+  description: An invocation has granted the address to n2 and is calling EC2.
   nodes:
-    n1: {heard: 9 s ago, resources: {eip: started for 60 s}}
+    n1: {received: 9 s ago, resources: {eip: started for 60 s}}
     n2: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n1: 8 s},
-         in_alarm_for: 8 s}
+         challenging_for: 8 s}
   addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 9 s ago, deadline: in 1 ms}}
   expect:
     rule: R030
     kind: keep
-    sentence: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"
+    message: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"
 
 - name: the-mover-died
-  says: "The deadline passed, and the move is not settled: the function crashed, or EC2 refused."
+  description: >-
+    The deadline passed without a confirmation of the move, because the function crashed or EC2
+    refused the call.
   like: a-move-is-under-way
   but: {addresses.eip.deadline: 0 ms ago}
   narrowly_not: R030
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+    message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
 
-- name: the-move-is-settled
-  says: The move was settled in time, so there is nothing to resume.
+- name: the-move-is-confirmed
+  description: The move was confirmed in time, so there is nothing to resume.
   like: the-mover-died
   but: {addresses.eip.phase: settled}
   narrowly_not: R031
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: the-new-holder-died-during-its-move
-  says: >-
-    n2 was granted, and died before it had the address. A move that could not be made must not bind
-    the address to a dead node: it goes to n1, which claims it.
+  description: >-
+    n2 received the grant and died before the move finished. An unfinished move must not tie the
+    address to a dead node, so the claim of n1 wins.
   nodes:
     n1: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n2: 9 s},
-         in_alarm_for: 9 s}
-    n2: {heard: 12 s ago, resources: {eip: starting for 1 s}, awaiting: [eip]}
+         challenging_for: 9 s}
+    n2: {received: 12 s ago, resources: {eip: starting for 1 s}, awaiting: [eip]}
   addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 12 s ago, deadline: 2 s ago}}
   expect:
     rule: R070
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+    message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
 
-- name: the-new-holder-answers-during-its-move
-  says: The same, but n2 has just answered; its move goes on.
+- name: the-new-holder-reports-during-its-move
+  description: n2 has just reported, so its move continues.
   like: the-new-holder-died-during-its-move
-  but: {nodes.n2.heard: 1 s ago}
+  but: {nodes.n2.received: 1 s ago}
   narrowly_not: R070
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+    message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
 
 - name: the-new-holder-died-while-paused
-  says: The same dead n2 in a paused cluster; a move to somebody else is a new one, and waits.
+  description: >-
+    n2 died in a paused cluster. Moving the address to another node requires a new grant, which the
+    pause blocks.
   like: the-new-holder-died-during-its-move
   but: {paused_for: 5 min}
   narrowly_not: R070
   expect:
     rule: R010
     kind: keep
-    sentence: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+    message: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
 
 - name: the-target-stopped-before-the-move-finished
-  says: >-
+  description: >-
     EC2 failed to move the IP from n1 to n2, and n2 has stopped the service since. n1 does not
     report and may be serving again, so the move waits.
   nodes:
-    n1: {heard: 40 s ago}
-    n2: {heard: 1 s ago, resources: {eip: stopped for 5 s}}
+    n1: {received: 40 s ago}
+    n2: {received: 1 s ago, resources: {eip: stopped for 5 s}}
   addresses:
     eip: {holder: n2, found_on: n1, term: 8, phase: moving, granted: 30 s ago, deadline: 1 s ago}
   expect:
     rule: R031
     kind: update
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+    message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
 
 - name: both-nodes-stopped-before-the-move-finished
-  says: n1 has just reported that it does not run the service either, so the move does no harm.
+  description: >-
+    n1 has just reported that it does not run the service either, so the move does no harm.
   like: the-target-stopped-before-the-move-finished
-  but: {nodes.n1.heard: 0 s ago}
+  but: {nodes.n1.received: 0 s ago}
   expect:
     rule: R031
     kind: resume
-    sentence: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+    message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"

@@ -1,114 +1,117 @@
 - name: split-brain
-  says: The link between the nodes is cut, both run the service, and the holder answers.
+  description: >-
+    The nodes are partitioned, both run the service, and the holder responds to the challenge.
   nodes:
-    n1: {heard: 200 ms ago, next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 3 s},
-         in_alarm_for: 3 s}
+    n1: {received: 200 ms ago, next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 3 s},
+         challenging_for: 3 s}
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
-         lost: {n1: 3 s}, in_alarm_for: 3 s}
+         lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: split-brain-noted-before
-  says: The same node was refused before. It is refused again, without another record.
+  description: The same node was refused before. It is refused again, without another record.
   like: split-brain
   but: {addresses.eip.refused: {claimant: n2}}
   expect:
     rule: R072
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
-- name: answer-as-old-as-the-challenge
-  says: The holder's last report came in the same millisecond as the challenge. It is not an answer yet.
+- name: report-at-the-same-time-as-the-challenge
+  description: >-
+    The holder's last report arrived in the same millisecond as the challenge, so it does not count
+    as a response.
   like: split-brain
-  but: {nodes.n1.heard: 3 s ago}
+  but: {nodes.n1.received: 3 s ago}
   narrowly_not: R072
   expect:
     rule: R070
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+    message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
 
-- name: last-word-from-just-before-the-challenge
-  says: The holder has not been heard since the link went; it has some time left to answer.
+- name: report-just-before-the-challenge
+  description: The holder has not reported since the link failed, but still has time to respond.
   nodes:
-    n1: {heard: 2.951 s ago, next_within: 1 s, resources: {eip: started for 60 s}}
+    n1: {received: 2.951 s ago, next_within: 1 s, resources: {eip: started for 60 s}}
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
-         lost: {n1: 2.95 s}, in_alarm_for: 2.95 s}
+         lost: {n1: 2.95 s}, challenging_for: 2.95 s}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R999
     kind: keep
-    sentence: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.1 s left to report"
+    message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.1 s left to report"
 
-- name: last-word-from-just-after-the-challenge
-  says: Two milliseconds later it is an answer.
-  like: last-word-from-just-before-the-challenge
-  but: {nodes.n1.heard: 2.849 s ago}
+- name: report-just-after-the-challenge
+  description: Two milliseconds later, the report counts as a response.
+  like: report-just-before-the-challenge
+  but: {nodes.n1.received: 2.849 s ago}
   narrowly_not: R999
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
-- name: one-sided-sight
-  says: >-
-    Only n2 lost sight; n1 still sees n2 and is at its calm cadence. Its heartbeat came after the
-    challenge, so that it answers.
+- name: asymmetric-partition
+  description: >-
+    Only n2 has lost contact. n1 still sees n2 and reports at the steady-state interval. Its
+    heartbeat arrived after the challenge, so it counts as a response.
   nodes:
-    n1: {heard: 2 s ago, resources: {eip: started for 60 s}}
+    n1: {received: 2 s ago, resources: {eip: started for 60 s}}
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
-         lost: {n1: 3 s}, in_alarm_for: 3 s}
+         lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: claim-from-before-the-grant
-  says: >-
+  description: >-
     n1 awaited the address and n2 got it a moment later; the older claim is no challenge of this
     grant.
   nodes:
-    n1: {heard: 900 ms ago, next_within: 500 ms, resources: {eip: started for 60 s},
-         awaiting: [eip], in_alarm_for: 5 s}
-    n2: {heard: 10 ms ago, next_within: 500 ms, resources: {eip: started for 500 ms}}
+    n1: {received: 900 ms ago, next_within: 500 ms, resources: {eip: started for 60 s},
+         awaiting: [eip], challenging_for: 5 s}
+    n2: {received: 10 ms ago, next_within: 500 ms, resources: {eip: started for 500 ms}}
   addresses: {eip: {holder: n2, term: 8, granted: 899 ms ago}}
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: claim-from-after-the-grant
-  says: The same claim, received one millisecond after the grant, is a challenge.
+  description: The same claim, received one millisecond after the grant, is a challenge.
   like: claim-from-before-the-grant
-  but: {nodes.n1.heard: 898 ms ago}
+  but: {nodes.n1.received: 898 ms ago}
   expect:
     rule: R072
     kind: update
-    sentence: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
+    message: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
 
 - name: clock-went-back-a-little
-  says: >-
-    The arbiter's clock was set back by two seconds, so that reports seem to come from the future;
-    nobody is called silent for that.
+  description: >-
+    The arbiter's clock was set back by two seconds, so reports appear to come from the future. That
+    does not make any node count as silent.
   like: split-brain
-  but: {nodes.n1.heard: in 2 s}
+  but: {nodes.n1.received: in 2 s}
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
-- name: the-holder-s-agent-restarts
-  says: >-
-    The holder's agent restarts during the split-brain: a new incarnation, its sequence from zero,
-    and the same word.
+- name: holder-agent-restarts
+  description: >-
+    The holder's agent restarts during the split-brain. It reports the same status with a new
+    incarnation and a sequence number that starts at zero.
   like: split-brain
   but: {nodes.n1.incarnation: 2}
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

@@ -1,7 +1,7 @@
 - name: half-of-the-group-has-moved
-  says: >-
-    n1 was silent for long enough to lose the first address of the group, and answers again. Neither
-    node could serve with half of the group.
+  description: >-
+    n1 was silent long enough to lose the group's first address, and now reports again. Neither node
+    can serve with only part of the group.
   address: vip
   nodes:
     n1: {resources: {eip: started for 60 s in web, vip: started for 60 s in web}}
@@ -9,40 +9,40 @@
       resources: {eip: started for 1 s in web, vip: starting for 500 ms in web}
       awaiting: [vip]
       lost: {n1: 5 s}
-      in_alarm_for: 5 s
+      challenging_for: 5 s
   addresses: {eip: {holder: n2, granted: 1 s ago}, vip: {holder: n1, granted: 90 s ago}}
   expect:
     rule: R073
     kind: grant
     to: n2
-    sentence: "n2 gets 203.0.113.11 (vip) under term 8: the rest of the resource group has moved away from n1"
+    message: "n2 gets 203.0.113.11 (vip) under term 8: the rest of the resource group has moved away from n1"
 
 - name: independent-services
-  says: Only the claimant says that the two resources are one group.
+  description: Only the claimant reports that the two resources form a group.
   like: half-of-the-group-has-moved
   but: {nodes.n1.resources.eip: started for 60 s}
   narrowly_not: R073
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-group-moves-the-other-way
-  says: The last grant in the group went to n1.
+  description: The last grant in the group went to n1.
   like: half-of-the-group-has-moved
   but: {addresses.eip.granted: 91 s ago}
   narrowly_not: R073
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
 
 - name: the-other-half-is-not-in-use
-  says: n2 has the other address, but does not run its resource.
+  description: n2 has the other address, but does not run its resource.
   like: half-of-the-group-has-moved
   but: {nodes.n2.resources.eip: stopped for 1 s in web}
   narrowly_not: R073
   expect:
     rule: R072
     kind: update
-    sentence: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+    message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"

@@ -1,5 +1,5 @@
-- name: calm-cluster
-  says: n1 holds the address and runs the service, n2 stands by.
+- name: steady-state
+  description: n1 holds the address and runs the service, and n2 is a standby node.
   nodes:
     n1: {resources: {eip: started for 60 s}, public_ips: [203.0.113.10]}
     n2: {}
@@ -7,71 +7,72 @@
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: calm-cluster-whose-address-vanished
-  says: The same, but the address is not there.
-  like: calm-cluster
+- name: steady-state-with-a-missing-address
+  description: The same, but the address is not there.
+  like: steady-state
   but: {nodes.n1.public_ips: []}
   narrowly_not: R999
   expect:
     rule: R080
     kind: grant
     to: n1
-    sentence: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+    message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
-- name: everybody-is-silent
-  says: No report arrives from anyone, as when EventBridge is down; the address stays.
+- name: all-nodes-are-silent
+  description: No report arrives from anyone, as when EventBridge is down; the address stays.
   nodes:
-    n1: {heard: 10 min ago, resources: {eip: started for 60 s}}
-    n2: {heard: 10 min ago}
+    n1: {received: 10 min ago, resources: {eip: started for 60 s}}
+    n2: {received: 10 min ago}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: the-split-brain-is-over
-  says: The refused node stopped. The refusal is removed from the state.
-  like: calm-cluster
+  description: The refused node stopped. The refusal is removed from the state.
+  like: steady-state
   but: {addresses.eip.refused: {claimant: n2}}
   expect:
     rule: R999
     kind: update
-    sentence: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
+    message: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
 
-- name: alarm-about-a-third-node
-  says: n3 is dead; n1 and n2 are in alarm about it, and the holder is not challenged.
+- name: third-node-is-suspected
+  description: n3 is dead. n1 and n2 suspect n3, but no node challenges the holder.
   nodes:
     n1: {members: [n1, n2], next_within: 1 s, resources: {eip: started for 60 s}, lost: {n3: 9 s},
-         in_alarm_for: 9 s}
-    n2: {members: [n1, n2], next_within: 1 s, lost: {n3: 9 s}, in_alarm_for: 9 s}
-    n3: {heard: 10 s ago}
+         challenging_for: 9 s}
+    n2: {members: [n1, n2], next_within: 1 s, lost: {n3: 9 s}, challenging_for: 9 s}
+    n3: {received: 10 s ago}
   addresses: {eip: {holder: n1}}
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: dead-holders-last-word-after-the-claimant-gave-up
-  says: >-
-    n1 died, n2 was granted and then stopped the service; n1's last word from before its death is
-    no claim, and the address does not go back to a dead node.
+- name: old-report-of-a-dead-holder-is-not-a-claim
+  description: >-
+    n1 died. n2 received the grant and then stopped the service. The last report of n1 is not a
+    claim, so the address does not return to the dead node.
   nodes:
-    n1: {heard: 60 s ago, resources: {eip: started for 60 s}}
-    n2: {members: [n2], resources: {eip: stopped for 1 s}, lost: {n1: 50 s}, in_alarm_for: 50 s}
+    n1: {received: 60 s ago, resources: {eip: started for 60 s}}
+    n2: {members: [n2], resources: {eip: stopped for 1 s}, lost: {n1: 50 s}, challenging_for: 50 s}
   addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: service-stopped-for-good
-  says: The service was stopped or deleted a day ago, and no other node runs it. The address stays.
+  description: >-
+    The service was stopped or deleted a day ago, and no other node runs it. The address stays.
   nodes:
     n1: {resources: {eip: stopped for 86400 s}}
     n2: {}
@@ -79,15 +80,16 @@
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: holder-that-has-not-been-able-to-tell-for-long
-  says: Its Pacemaker cannot be read, so nobody knows whether the service runs. The address stays.
+- name: holder-status-has-long-been-unknown
+  description: >-
+    The holder cannot query Pacemaker, so the status of the service is unknown. The address stays.
   like: service-stopped-for-good
   but: {nodes.n1.resources.eip: unknown for 300 s}
   expect:
     rule: R999
     kind: keep
-    calm: true
-    sentence: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+    routine: true
+    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
