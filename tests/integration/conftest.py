@@ -26,7 +26,7 @@ from support.cluster_driver import Cluster
 from support.fake_notifier import Silent
 from support.invocations import Invocations
 from support.local_arbiter import Local, client
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.fidelity import INSTANT
@@ -77,7 +77,7 @@ def local_parts(running: EmbeddedAws) -> Local:
 def local(local_parts: Local) -> Iterator[Local]:
     """Provide the arbiter in this process, and restore it after the test."""
     arbiter = local_parts.arbiter
-    local_parts.forget()
+    local_parts.clear_records()
     yield local_parts
     local_parts.arbiter = arbiter
 
@@ -111,16 +111,16 @@ def board(aws: EmbeddedAws, local: Local) -> Dashboard:
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
         zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
-        telemetry=local.told,
+        telemetry=local.telemetry,
         api_arn=environment["API_FUNCTION_ARN"],
     )
 
 
 @pytest.fixture
-def watched(cluster: Cluster, local: Local) -> Watched:
+def watched(cluster: Cluster, local: Local) -> LocalReconciler:
     """Build a reconciler in this process for a healthy cluster."""
     local.settle_on_n1(cluster)
-    return Watched(local, cluster)
+    return LocalReconciler(local, cluster)
 
 
 def moving_routes(
@@ -143,7 +143,7 @@ def moving_routes(
         dynamodb=local.dynamodb,
         ec2=ec2,
         events=client(aws, "events", EVENTS_CONFIG),
-        telemetry=local.told,
+        telemetry=local.telemetry,
         for_routes=for_routes or make,
     )
     local.arbiter = replace(arbiter, notifier=Silent(), clock=lambda: local.now_ms)

@@ -28,7 +28,7 @@ from integration.conftest import NewCluster, moving_routes
 from support.cluster_driver import Cluster
 from support.invocations import Invocations
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded import other_readings
 from lab.embedded.cloud import EmbeddedAws
@@ -67,12 +67,12 @@ def guesses(aws: EmbeddedAws) -> Iterator[Guesses]:
 
 def assert_failover_works(cluster: Cluster) -> None:
     """Assert that `doctor` passes and that n2 gets the address, using the deployed functions."""
-    cluster.say(cluster.runs("n1", next_report_within_ms=LONG_DEADLINE_MS))
-    cluster.say(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
-    response = cluster.operate("doctor")
+    cluster.send(cluster.runs("n1", next_report_within_ms=LONG_DEADLINE_MS))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
+    response = cluster.call_api("doctor")
     assert response["outcome"] == "ok", response
-    cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=()))
-    assert cluster.say(cluster.keeps_claiming("n2", lost=())).error is None
+    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=()))
+    assert cluster.send(cluster.keeps_claiming("n2", lost=())).error is None
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
@@ -94,15 +94,15 @@ def terminate_without_event(cluster: Cluster, node: str) -> None:
 def check_standby_terminated_without_event(setup: Setup) -> None:
     """Check that the reconciler finishes and moves nothing, whatever the dry run returns."""
     cluster = setup.cluster
-    standby, watched = cluster.world.nodes["n2"], Watched(setup.local, cluster)
+    standby, watched = cluster.world.nodes["n2"], LocalReconciler(setup.local, cluster)
     terminate_without_event(cluster, "n2")
     address = cluster.address.allocation_id
     code = ElasticIpProvider(setup.local.ec2).dry_run(
         address, standby.interface_id, standby.private_ip
     )
     assert code == ("InvalidNetworkInterfaceID.NotFound" if setup.assumption_holds else None)
-    setup.local.hear(cluster.runs("n1"), after_seconds=60)
-    assert watched.look(1)["not_ready"] == 1
+    setup.local.deliver(cluster.runs("n1"), after_seconds=60)
+    assert watched.run_once(1)["not_ready"] == 1
     assert watched.gauges[-1] == {"Down": 0, "AtRisk": 1, "Unchecked": 0}
     assert cluster.world.holder() == "n1"
 
@@ -110,7 +110,7 @@ def check_standby_terminated_without_event(setup: Setup) -> None:
 def check_report_from_unknown_instance(setup: Setup) -> None:
     report = replace(setup.cluster.stands_by("n2"), instance_id="i-0123456789abcdef0")
     with pytest.raises(ReportRejected, match="is not tagged") as rejected:
-        setup.local.hear(report)
+        setup.local.deliver(report)
     assert rejected.value.reason == "not_tagged"
 
 
@@ -120,7 +120,7 @@ def check_active_node_terminated(setup: Setup) -> None:
     assert cluster.world.holder() == ("n1" if setup.assumption_holds else None)
     assert Ec2(setup.local.ec2).describe_node(instance) is None, "the instance is still a member"
     setup.local.arbiter.on_instance_state(instance, "terminated", setup.local.now_ms)
-    setup.local.hear(cluster.claims("n2"))
+    setup.local.deliver(cluster.claims("n2"))
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
@@ -138,10 +138,10 @@ def check_overlay_ip_move(setup: Setup) -> None:
     """Check that a move is confirmed when the calls return, and not repeated while routes lag."""
     cluster, local = setup.new_cluster(resources=(), overlays={"eip": "10.99.0.10"}), setup.local
     moving_routes(cluster.aws, local)
-    local.hear(cluster.stands_by("n1"))
+    local.deliver(cluster.stands_by("n1"))
     since = cluster.aws.journal.now()
-    local.hear(cluster.claims("n2", lost=()))
-    local.hear(cluster.report("n2", state="started", for_ms=0))
+    local.deliver(cluster.claims("n2", lost=()))
+    local.deliver(cluster.report("n2", state="started", for_ms=0))
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.SETTLED)
     Invocations.eventually(lambda: [{}] * (cluster.world.holder() == "n2"), seconds=30)
     calls = [c for c in cluster.calls(since, "local") if c.operation == "ReplaceRoute"]
@@ -226,22 +226,22 @@ def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong
     cluster: Cluster, local: Local, guesses: Guesses, guess: str
 ) -> None:
     setattr(guesses, guess, not getattr(guesses, guess))
-    cluster.say(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
-    cluster.say(cluster.keeps_claiming("n1", lost=()))
-    cluster.say(cluster.runs("n1", for_ms=0, next_report_within_ms=LONG_DEADLINE_MS))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
+    cluster.send(cluster.keeps_claiming("n1", lost=()))
+    cluster.send(cluster.runs("n1", for_ms=0, next_report_within_ms=LONG_DEADLINE_MS))
     local.now_ms = int(time.time() * 1000)
-    assert Watched(local, cluster).look(0) == {"clusters": 1, "not_ready": 0}
+    assert LocalReconciler(local, cluster).run_once(0) == {"clusters": 1, "not_ready": 0}
     assert_failover_works(cluster)
 
 
 def test_failover_succeeds_when_describe_instances_is_unavailable(
-    aws: EmbeddedAws, watched: Watched
+    aws: EmbeddedAws, watched: LocalReconciler
 ) -> None:
     """`DescribeInstances` can fail while an Availability Zone is disrupted."""
     cluster, local = watched.cluster, watched.local
     aws.faults.set("error", operation="DescribeInstances", code="Unavailable", status=503)
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"
     with pytest.raises(Ec2Error, match="Unavailable"):
-        watched.look(1)
+        watched.run_once(1)
     assert watched.gauges[-1]["Unchecked"] == 1

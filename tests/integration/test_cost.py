@@ -32,7 +32,7 @@ def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
     cluster.settle_on_n1()
     since = aws.journal.now()
     for report in (cluster.runs("n1"), cluster.stands_by("n2")):
-        invocation = cluster.say(report)
+        invocation = cluster.send(report)
         assert invocation.error is None
         assert invocation.logs == ()
     assert count_operations(cluster, since) == {"UpdateItem": 2}
@@ -43,10 +43,10 @@ def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
-    granted = cluster.say(cluster.claims("n2", lost=()))
+    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    granted = cluster.send(cluster.claims("n2", lost=()))
     assert rules(granted) == ["R061", "R061"]
-    cluster.say(cluster.runs("n2"))
+    cluster.send(cluster.runs("n2"))
     assert cluster.world.holder() == "n2"
     reports = 3
     assert count_operations(cluster, since) == {
@@ -79,7 +79,7 @@ def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
     since = aws.journal.now()
     reports = 0
     while cluster.world.holder() == "n1":
-        local.hear(cluster.claims("n2", for_ms=1_000 * reports), after_seconds=1)
+        local.deliver(cluster.claims("n2", for_ms=1_000 * reports), after_seconds=1)
         reports += 1
     assert reports >= 3
     assert count_operations(cluster, since, "local") == {
@@ -121,7 +121,7 @@ def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", peers=(cluster.instance("n2"),)))
+    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
     assert cluster.snapshot.membership.members
     before = item_bytes(cluster.item())
     for number in range(MAX_ENDED_REQUESTS + 1):
@@ -136,13 +136,13 @@ def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", peers=(cluster.instance("n2"),)))
-    local.forget()
+    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
+    local.clear_records()
     progress = RequestProgress("ops-2026-11-22-1", "moving", "crm_resource --move was asked")
     report_fields = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
-    local.hear(cluster.claims("n2", lost=("n1",), **report_fields))
-    local.hear(cluster.claims("n1", lost=("n2",), **report_fields))
-    assert local.told.of("decided") == ["R072"]
+    local.deliver(cluster.claims("n2", lost=("n1",), **report_fields))
+    local.deliver(cluster.claims("n1", lost=("n2",), **report_fields))
+    assert local.telemetry.of("decided") == ["R072"]
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
     local.arbiter.on_instance_state(cluster.instance("n2"), "stopping", local.now_ms)
     state, until_ms = cluster.snapshot, local.now_ms + 600_000

@@ -102,9 +102,9 @@ def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED)
 
 def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
     """Run every operation of the functions once."""
-    cluster.say(cluster.claims("n1", lost=()))
-    cluster.say(cluster.runs("n1"))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.claims("n1", lost=()))
+    cluster.send(cluster.runs("n1"))
+    cluster.send(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
     aws.invoke("Dashboard", {"cluster": cluster.id})
     assert aws.invoke("Api", {"action": "list"}).result["outcome"] == "ok"
@@ -118,15 +118,15 @@ def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
         ("resume", {}),
         ("failover", {"target": "n2"}),
     ):
-        assert cluster.operate(api_action, **request)[
+        assert cluster.call_api(api_action, **request)[
             "outcome" if api_action != "status" else "cluster"
         ]
-    cluster.say(cluster.keeps_claiming("n2", lost=()))
-    cluster.say(cluster.runs("n2"))
+    cluster.send(cluster.keeps_claiming("n2", lost=()))
+    cluster.send(cluster.runs("n2"))
     # Stop the resource on n2, move the address manually, and start the resource on n1.
-    cluster.say(cluster.report("n2", cause="release"))
-    assert cluster.operate("move-ip", target="n1")["outcome"] == "moved"
-    cluster.say(cluster.claims("n1", lost=()))
+    cluster.send(cluster.report("n2", cause="release"))
+    assert cluster.call_api("move-ip", target="n1")["outcome"] == "moved"
+    cluster.send(cluster.claims("n1", lost=()))
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)
 

@@ -71,10 +71,10 @@ def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_fa
     """Lambda honors a line's level only if the line has an RFC 3339 timestamp."""
     cluster.settle_on_n1()
     aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
-    cluster.say(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
+    cluster.send(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
     older = replace(claim, incarnation=0)
-    log_lines = [*lines(cluster.say(claim)), *lines(cluster.say(older))]
+    log_lines = [*lines(cluster.send(claim)), *lines(cluster.send(older))]
     shown = {"INFO": True, "WARNING": False, "ERROR": True}
     assert {line["level"] for line in log_lines} == set(shown)
     for line in log_lines:
@@ -96,14 +96,14 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
+    cluster.send(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
-    moved = cluster.say(claim)
+    moved = cluster.send(claim)
     # Each function runs twice, so that a request ID left over from an earlier invocation shows.
     expected = [
         (moved, "Address granted", "arbitration/arbiter.py"),
         (moved, "Move confirmed", "arbitration/arbiter.py"),
-        (cluster.say(replace(claim, incarnation=0)), "Report rejected", "arbitration/handler.py"),
+        (cluster.send(replace(claim, incarnation=0)), "Report rejected", "arbitration/handler.py"),
     ]
     aws.faults.set("error", principal="Dashboard", service="dynamodb")
     aws.faults.set("error", principal="Reconciler", service="ec2")

@@ -43,7 +43,7 @@ def update(aws: EmbeddedAws) -> Iterator[Update]:
 
 def release_address(cluster: Cluster) -> None:
     """Report that n1 has released its address, as in a planned stop."""
-    cluster.say(cluster.report("n1", state="stopped", public_ips=(cluster.public_ip,)))
+    cluster.send(cluster.report("n1", state="stopped", public_ips=(cluster.public_ip,)))
 
 
 def eventually(condition: Callable[[], Any], description: str, seconds: float = 15) -> None:
@@ -82,7 +82,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     eventually(
         lambda: (
             cluster.address.phase is Phase.SETTLED
-            or (cluster.say(cluster.claims("n2", lost=())).error is not None)
+            or (cluster.send(cluster.claims("n2", lost=())).error is not None)
         ),
         "the move is completed",
     )
@@ -94,7 +94,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     assert cluster.granted_terms() == [1, 2]
     assert before <= cluster.table().keys()
     assert aws.functions.get("Arbitration").spec.environment["DRIFT_SECONDS"] == "40"
-    assert cluster.say(cluster.runs("n2")).error is None, "the new version failed"
+    assert cluster.send(cluster.runs("n2")).error is None, "the new version failed"
 
 
 def test_move_started_by_old_version_is_resumed_by_new_version(
@@ -104,7 +104,7 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     claim = local.n1_dies(cluster)
     since = aws.journal.now()
     refused = aws.faults.set("refuse", principal="local", operation="AssociateAddress")
-    local.hear(claim)
+    local.deliver(claim)
     assert refused.hits >= 1
     refused.clear()
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
@@ -112,8 +112,8 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     newer = Local(aws)
     assert newer.arbiter.policy.drift_grace_ms == 40_000
     newer.now_ms = local.now_ms
-    newer.hear(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
-    assert newer.told.of("decided")[0] == "R031"
+    newer.deliver(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
+    assert newer.telemetry.of("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert cluster.world.holder() == "n2"
     assert [m.operation for m in cluster.moves(since)] == ["AssociateAddress"]
@@ -126,7 +126,7 @@ def test_rolled_back_stack_reads_state_written_by_newer_version(
     local.settle_on_n1(cluster)
     newer = newer_item(from_attribute({"M": cluster.item()}))
     local.dynamodb.put_item(TableName=cluster.table_name, Item=to_attribute(newer)["M"])
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"
 
 
@@ -134,11 +134,11 @@ def test_update_replaces_execution_environments_of_old_version(
     aws: EmbeddedAws, cluster: Cluster, update: Update
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1"))
+    cluster.send(cluster.runs("n1"))
     old = aws.functions.get("Arbitration").environments()
     assert old
     update(DriftSeconds="30")
-    assert cluster.say(cluster.runs("n1")).cold
+    assert cluster.send(cluster.runs("n1")).cold
     assert not any(environment.alive for environment in old)
 
 

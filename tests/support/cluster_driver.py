@@ -1,7 +1,7 @@
 """Drives and inspects one cluster on the AWS emulator, whose nodes report only on demand.
 
 `Cluster` acts for the nodes. It either sends a report via the event bus to the real functions
-(`say`), or returns the report as a value for an arbiter in this process (`report`). This module
+(`send`), or returns the report as a value for an arbiter in this process (`report`). This module
 makes no decisions.
 """
 
@@ -103,7 +103,7 @@ class Cluster:
         assert response["FailedEntryCount"] == 0, response
         return str(response["Entries"][0]["EventId"])
 
-    def say(self, report: NodeReport, **entry: Any) -> Invocation:
+    def send(self, report: NodeReport, **entry: Any) -> Invocation:
         """Publish a report, and wait for the invocation that processes it."""
         return self.invocations.of_event(self.put(report, **entry))[0]
 
@@ -112,14 +112,14 @@ class Cluster:
         self.local.now_ms = int(time.time() * 1000)
         self.local.settle_on_n1(self)
 
-    def operate(self, verb: str, **request: Any) -> dict[str, Any]:
-        """Invoke the API function with the action `verb`, and return the response.
+    def call_api(self, action: str, **request: Any) -> dict[str, Any]:
+        """Invoke the API function with an action, and return the response.
 
         By default, a failover or switchover does not wait for its outcome.
         """
-        if verb in ("failover", "switchover"):
+        if action in ("failover", "switchover"):
             request.setdefault("wait_seconds", 0)
-        response = self.aws.invoke("Api", {"action": verb, "cluster": self.id, **request}).result
+        response = self.aws.invoke("Api", {"action": action, "cluster": self.id, **request}).result
         assert isinstance(response, dict)
         return response
 

@@ -25,7 +25,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from support.fake_telemetry import Told
+from support.fake_telemetry import FakeTelemetry
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
 ZONES = {N1: "eu-central-1a", N2: "eu-central-1b", N3: "eu-central-1c"}
@@ -72,7 +72,7 @@ def board(clusters: Clusters) -> Dashboard:
         reader=clusters,
         zones=clusters,
         checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
-        telemetry=Told(),
+        telemetry=FakeTelemetry(),
         api_arn=f"{ARN}-Api",
     )
 

@@ -6,7 +6,7 @@ from eip_arbiter.arbitration.notifications import Notification
 class Silent:
     """A notifier that discards all notifications, for an arbiter without an event bus."""
 
-    def enqueue(self, announcement: Notification) -> None:
+    def enqueue(self, notification: Notification) -> None:
         """Discard the notification."""
 
     def flush(self) -> bool:

@@ -29,7 +29,7 @@ from simulation.memory_store import MemoryStore
 
 from support import builders
 from support.fake_notifier import Silent
-from support.fake_telemetry import Told
+from support.fake_telemetry import FakeTelemetry
 from support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
 
 ROOT = Path(__file__).parents[2]
@@ -132,12 +132,12 @@ class Region:
 
     def __init__(self) -> None:
         self.now_ms = builders.NOW
-        self.store, self.ec2, self.told = MemoryStore(), FakeEc2(), Told()
+        self.store, self.ec2, self.telemetry = MemoryStore(), FakeEc2(), FakeTelemetry()
         self.arbiter = Arbiter(
             store=self.store,
             providers=self.ec2.providers,
             inventory=self.ec2,
-            telemetry=self.told,
+            telemetry=self.telemetry,
             policy=builders.POLICY,
             clock=lambda: self.now_ms,
             notifier=Silent(),
@@ -160,7 +160,7 @@ class Region:
         """Invoke the arbitration handler in a new execution environment."""
         ArbitrationHandler(self.arbiter, encode_state_response)(event, CONTEXT)
 
-    def operate(self, payload: Any) -> Any:
+    def call_api(self, payload: Any) -> Any:
         """Invoke the API handler as an operator would."""
         dependencies = Dependencies(self.arbiter, fleet=self, ec2=self.ec2)
         return ApiHandler(dependencies)(payload, CONTEXT)

@@ -24,36 +24,36 @@ def format_log_line(message: str, fields: Mapping[str, Any]) -> str:
 
 
 @dataclass
-class Told:
+class FakeTelemetry:
     """A fake that records every call to the telemetry port.
 
     Attributes:
-        said: One `(kind, label, text)` for each call. The label is the rule, metric or rejection
+        records: One `(kind, label, text)` for each call. The label is the rule, metric or rejection
             reason. An INFO line has the kind `kept` if it is in `NO_CHANGE_MESSAGES`, and `decided`
             otherwise. The other kinds are `refused`, `failed`, `rejected` and `count`.
     """
 
-    said: list[tuple[str, str, str]] = field(default_factory=list)
+    records: list[tuple[str, str, str]] = field(default_factory=list)
 
     def info(self, message: str, **fields: Any) -> None:
         kind = "kept" if message in NO_CHANGE_MESSAGES else "decided"
-        self.said.append((kind, fields["rule"], format_log_line(message, fields)))
+        self.records.append((kind, fields["rule"], format_log_line(message, fields)))
 
     def warning(self, message: str, **fields: Any) -> None:
-        self.said.append(("refused", "", format_log_line(message, fields)))
+        self.records.append(("refused", "", format_log_line(message, fields)))
 
     def error(self, message: str, **fields: Any) -> None:
-        self.said.append(("failed", "", format_log_line(message, fields)))
+        self.records.append(("failed", "", format_log_line(message, fields)))
 
     def rejected(self, reason: str, details: str, **_fields: Any) -> None:
-        self.said.append(("rejected", reason, details))
+        self.records.append(("rejected", reason, details))
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:  # noqa: ARG002
-        self.said.append(("count", metric, cluster_id))
+        self.records.append(("count", metric, cluster_id))
 
     def of(self, kind: str) -> list[str]:
         """Return the labels of the calls of one kind, in order."""
-        return [label for call_kind, label, _ in self.said if call_kind == kind]
+        return [label for call_kind, label, _ in self.records if call_kind == kind]
 
     def __str__(self) -> str:
-        return "\n".join(" ".join(entry) for entry in self.said)
+        return "\n".join(" ".join(entry) for entry in self.records)

@@ -42,13 +42,13 @@ class Invocations:
         return finished
 
     @staticmethod
-    def eventually(look: Callable[[], list[Item]], seconds: float = 5) -> list[Item]:
-        """Poll `look` until it returns a nonempty result, and return that result.
+    def eventually(fetch: Callable[[], list[Item]], seconds: float = 5) -> list[Item]:
+        """Poll `fetch` until it returns a nonempty result, and return that result.
 
         Use this for side effects that follow an invocation and have no completion signal.
         """
         deadline = time.monotonic() + seconds
-        while not (result := look()):
+        while not (result := fetch()):
             assert time.monotonic() < deadline, f"no result within {seconds} s"
             time.sleep(0.01)
         return result

@@ -29,7 +29,7 @@ from eip_contract.report import NodeReport
 from lab.embedded.cloud import EmbeddedAws
 from support.cluster_driver import Cluster
 from support.fake_notifier import Silent
-from support.fake_telemetry import Told
+from support.fake_telemetry import FakeTelemetry
 from support.lambda_context import FakeLambdaContext
 
 
@@ -109,13 +109,13 @@ class Local:
 
     Attributes:
         now_ms: The arbiter's current time.
-        told: The recorded log lines and metrics.
+        telemetry: The recorded log lines and metrics.
         calls: The recorded DynamoDB and EC2 calls.
     """
 
     def __init__(self, aws: EmbeddedAws) -> None:
         self.now_ms = int(time.time() * 1000)
-        self.told = Told()
+        self.telemetry = FakeTelemetry()
         self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG)
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
         self.calls = Calls(dynamodb, ec2)
@@ -126,7 +126,7 @@ class Local:
             dynamodb=dynamodb,
             ec2=ec2,
             events=client(aws, "events", EVENTS_CONFIG),
-            telemetry=self.told,
+            telemetry=self.telemetry,
         )
         self.fleet = DynamoDbFleetStore(dynamodb, self.settings.table_name)
         self._ec2_reader = build_ec2(self.settings, ec2)
@@ -146,7 +146,7 @@ class Local:
     def arbiter(self, arbiter: Arbiter) -> None:
         self._arbiter = arbiter
 
-    def hear(self, report: NodeReport, after_seconds: float = 0.1) -> None:
+    def deliver(self, report: NodeReport, after_seconds: float = 0.1) -> None:
         """Advance the clock by `after_seconds`, and deliver a report to the arbiter."""
         self.wait(after_seconds)
         self.arbiter.on_report(report, self.now_ms)
@@ -155,7 +155,7 @@ class Local:
         """Advance the clock without sleeping."""
         self.now_ms += int(seconds * 1000)
 
-    def operate(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
+    def call_api(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
         """Advance the clock slightly, and pass an operator's request to the API."""
         self.wait(0.1)
         return self.dispatch(payload, invocation_id)
@@ -179,24 +179,24 @@ class Local:
         context = FakeLambdaContext(self.timeouts_ms["Api"], invocation_id)
         return dispatch(replace(dependencies, **overrides), payload, context)
 
-    def announcer(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
+    def build_notifier(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
         """Build the production notifier with clients for the AWS emulator."""
         settings = replace(self.settings, **changes)
-        notifier = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.told)
+        notifier = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.telemetry)
         notifier.sns = client(aws, "sns", EVENTS_CONFIG)
         return notifier
 
-    def order(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
+    def request_failover(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
         """Submit a failover request, whose ID is `ops-1` by default."""
         request = {"action": "failover", "cluster": cluster.id, "request_id": "ops-1"}
-        return self.operate({**request, "target": target, **more})
+        return self.call_api({**request, "target": target, **more})
 
     def switch_over(self, cluster: Cluster, target: str = "n2", **more: Any) -> None:
         """Submit a failover request, and deliver the reports that complete it."""
-        self.order(cluster, target, **more)
-        self.hear(cluster.stands_by(str(cluster.holder)))
-        self.hear(cluster.claims(target, lost=()))
-        self.hear(cluster.runs(target, for_ms=0))
+        self.request_failover(cluster, target, **more)
+        self.deliver(cluster.stands_by(str(cluster.holder)))
+        self.deliver(cluster.claims(target, lost=()))
+        self.deliver(cluster.runs(target, for_ms=0))
 
     def settle_on_n1(self, cluster: Cluster) -> None:
         """Make n1 the active node and the holder under term 1, and the others standby nodes.
@@ -207,29 +207,29 @@ class Local:
         if self._settled is None or len(cluster.world.nodes) != SETTLED_NODES:
             # The start on n1 completes after the grant, which proves that n1 can reach AWS.
             self.wait(-0.001)
-            self.hear(cluster.claims("n1", lost=()))
+            self.deliver(cluster.claims("n1", lost=()))
             for node in list(cluster.world.nodes)[1:]:
-                self.hear(cluster.stands_by(node))
+                self.deliver(cluster.stands_by(node))
             self.wait(0.001)
-            self.hear(cluster.runs("n1", for_ms=0))
+            self.deliver(cluster.runs("n1", for_ms=0))
             if len(cluster.world.nodes) == SETTLED_NODES:
                 self._settled = Settled.of(cluster, self.now_ms)
         else:
             self._settled.copy_to(cluster, self.now_ms)
         # Reset the backoff, as if the nodes had registered long ago.
         self.arbiter = replace(self.arbiter, describe_backoff=DescribeBackoff())
-        self.forget()
+        self.clear_records()
 
     def n1_dies(self, cluster: Cluster) -> NodeReport:
         """Let n1 stay silent until n2's challenge times out, and return n2's winning claim."""
-        self.hear(cluster.claims("n2"))
+        self.deliver(cluster.claims("n2"))
         self.wait(self.arbiter.policy.challenge_timeout_ms / 1000)
-        self.forget()
+        self.clear_records()
         return cluster.claims("n2", for_ms=3_000)
 
-    def forget(self) -> None:
+    def clear_records(self) -> None:
         """Clear the recorded AWS calls and telemetry."""
-        self.told.said.clear()
+        self.telemetry.records.clear()
         self.calls.made.clear()
 
     def crashes(self, after: int, what: Callable[[], object]) -> None:

@@ -18,29 +18,29 @@ from support.cluster_driver import Cluster
 from support.lambda_context import FakeLambdaContext
 from support.local_arbiter import Local
 
-CALM = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
+HEALTHY_GAUGES = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
 """The gauges of a healthy fleet."""
 
 
-class Heard:
-    """A notifier that records all notifications except heartbeats in `said`."""
+class RecordingNotifier:
+    """A notifier that records all notifications except heartbeats in `records`."""
 
     def __init__(self) -> None:
-        self.said: list[Notification] = []
+        self.records: list[Notification] = []
 
-    def enqueue(self, announcement: Notification) -> None:
-        if announcement.detail_type != HEARTBEAT:
-            self.said.append(announcement)
+    def enqueue(self, notification: Notification) -> None:
+        if notification.detail_type != HEARTBEAT:
+            self.records.append(notification)
 
     def flush(self) -> bool:
         return True
 
     @property
     def kinds(self) -> list[str]:
-        return [announcement.detail_type for announcement in self.said]
+        return [notification.detail_type for notification in self.records]
 
 
-class OnlyOne(Ec2):
+class SingleClusterEc2(Ec2):
     """An EC2 adapter whose tag scan returns only one cluster."""
 
     def __init__(self, client: Any, cluster_id: str, providers: Providers | None = None) -> None:
@@ -54,7 +54,7 @@ class OnlyOne(Ec2):
         return replace(scan, clusters=own_cluster)
 
 
-class Forgetful(DynamoDbFleetStore):
+class IsolatedFleetStore(DynamoDbFleetStore):
     """A fleet store that starts with no clusters, because other tests share the table."""
 
     kept: frozenset[str] = frozenset()
@@ -70,47 +70,47 @@ class Forgetful(DynamoDbFleetStore):
         return 0
 
 
-class Watched:
+class LocalReconciler:
     """The production reconciler in this process, limited to one cluster.
 
     Attributes:
-        watch: The reconciler.
-        heard: The notifier that records the notifications.
+        reconciler: The reconciler.
+        notifier: The notifier that records the notifications.
         gauges: The gauges that each run published.
     """
 
     def __init__(self, local: Local, cluster: Cluster) -> None:
         self.local, self.cluster = local, cluster
-        self.heard = Heard()
+        self.notifier = RecordingNotifier()
         self.gauges: list[Mapping[str, float]] = []
-        local.arbiter = replace(local.arbiter, notifier=self.heard)
-        self.watch = Reconciler(
+        local.arbiter = replace(local.arbiter, notifier=self.notifier)
+        self.reconciler = Reconciler(
             arbiter=local.arbiter,
-            ec2=OnlyOne(local.ec2, cluster.id),
-            fleet_store=Forgetful(local.dynamodb, cluster.table_name),
+            ec2=SingleClusterEc2(local.ec2, cluster.id),
+            fleet_store=IsolatedFleetStore(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
         )
 
-    def look(self, after_seconds: float = 60) -> dict[str, int]:
+    def run_once(self, after_seconds: float = 60) -> dict[str, int]:
         """Advance the clock, run the reconciler once, and return its result."""
         self.local.wait(after_seconds)
         context = FakeLambdaContext(self.local.timeouts_ms["Reconciler"])
-        return self.watch({}, context)
+        return self.reconciler({}, context)
 
-    def calm(self, **of_n2: Any) -> None:
+    def send_heartbeats(self, **of_n2: Any) -> None:
         """Deliver a steady-state report from both nodes, as happens between two runs."""
-        self.local.hear(self.cluster.runs("n1"))
-        self.local.hear(self.cluster.stands_by("n2", **of_n2))
+        self.local.deliver(self.cluster.runs("n1"))
+        self.local.deliver(self.cluster.stands_by("n2", **of_n2))
 
     @property
-    def seen(self) -> CheckResult:
+    def last_check(self) -> CheckResult:
         """The stored result of the last check."""
-        return self.watch.fleet_store.read_last_check(self.cluster.id)
+        return self.reconciler.fleet_store.read_last_check(self.cluster.id)
 
     @property
     def problems(self) -> str:
         """The details of all problems that the last check found."""
-        alerts = self.seen.alerts.values()
+        alerts = self.last_check.alerts.values()
         return " ".join(each.problem.details for each in alerts if not each.cleared_at_ms)
 
 

@@ -52,7 +52,7 @@ LATEST_MINUTES = 3
 
 
 @dataclass(frozen=True)
-class Trouble:
+class InjectedProblem:
     """A problem in one cluster, from minute `begins` up to but excluding minute `ends`."""
 
     cluster: str
@@ -61,7 +61,9 @@ class Trouble:
     ends: int
 
 
-def drawn(clusters: Sequence[str], minutes: int, seed: int, most_gap: int) -> list[Trouble]:
+def generate_problems(
+    clusters: Sequence[str], minutes: int, seed: int, most_gap: int
+) -> list[InjectedProblem]:
     """Generate random problems, one at a time in each cluster.
 
     No alert key repeats within an hour, because repetitions count toward flapping. `most_gap` is
@@ -78,21 +80,23 @@ def drawn(clusters: Sequence[str], minutes: int, seed: int, most_gap: int) -> li
             if ends > minutes - 2:
                 break
             if at - last_end_by_key.get(key, -99) > 62:
-                problems.append(Trouble(cluster, kind, at, ends))
+                problems.append(InjectedProblem(cluster, kind, at, ends))
                 at = last_end_by_key[key] = ends
     return problems
 
 
-def wrong(troubles: Sequence[Trouble], paged: Sequence[tuple[int, str, str]]) -> list[str]:
+def list_paging_errors(
+    injected: Sequence[InjectedProblem], paged: Sequence[tuple[int, str, str]]
+) -> list[str]:
     """Return a description of each missing page and each unexpected page.
 
     Args:
-        troubles: All problems that occurred.
+        injected: All problems that occurred.
         paged: For each page, the minute, `trigger` or `resolve`, and the alert key with node names
             in place of instance IDs.
     """
     unmatched, errors = list(paged), []
-    for problem in (each for each in troubles if KINDS[each.kind][0]):
+    for problem in (each for each in injected if KINDS[each.kind][0]):
         key = f"{problem.cluster}/{KINDS[problem.kind][0]}"
         for action, first in (("trigger", problem.begins), ("resolve", problem.ends)):
             last = first + (LATEST_MINUTES if action == "trigger" else 0)
@@ -106,6 +110,6 @@ def wrong(troubles: Sequence[Trouble], paged: Sequence[tuple[int, str, str]]) ->
     return [*errors, *(f"needless: {each}" for each in unmatched)]
 
 
-def by_minute(troubles: Sequence[Trouble]) -> dict[tuple[str, int], Trouble]:
+def by_minute(injected: Sequence[InjectedProblem]) -> dict[tuple[str, int], InjectedProblem]:
     """Index the problems by cluster and minute."""
-    return {(t.cluster, minute): t for t in troubles for minute in range(t.begins, t.ends)}
+    return {(t.cluster, minute): t for t in injected for minute in range(t.begins, t.ends)}

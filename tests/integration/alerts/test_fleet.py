@@ -19,8 +19,15 @@ from eip_arbiter.reconciler.loop import Reconciler
 from support.alert_receivers import delivered
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
-from support.random_problems import IN_A_PAUSE, KINDS, Trouble, by_minute, drawn, wrong
+from support.local_reconciler import LocalReconciler
+from support.random_problems import (
+    IN_A_PAUSE,
+    KINDS,
+    InjectedProblem,
+    by_minute,
+    generate_problems,
+    list_paging_errors,
+)
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.mailbox import Mailbox
@@ -28,11 +35,11 @@ from lab.mailbox import Mailbox
 pytestmark = pytest.mark.timeout(1_800)
 
 
-def simulate_minute(cluster: Cluster, problem: Trouble | None, minute: int) -> None:
+def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: int) -> None:
     """Apply the operator's action and send the nodes' reports for one minute."""
     if problem and (problem.kind, problem.begins) == (IN_A_PAUSE, minute):
         minutes = problem.ends - problem.begins
-        cluster.local.operate({"action": "pause", "cluster": cluster.id, "minutes": minutes})
+        cluster.local.call_api({"action": "pause", "cluster": cluster.id, "minutes": minutes})
     n1_changes, n2_changes = KINDS[problem.kind][1:] if problem else ({}, {})
     for build_report, name, node_changes in (
         (cluster.runs, "n1", n1_changes),
@@ -42,7 +49,9 @@ def simulate_minute(cluster: Cluster, problem: Trouble | None, minute: int) -> N
             changes = dict(node_changes)
             state = changes.pop("pacemaker_state", "online")
             report = build_report(name, **changes)
-            cluster.local.hear(replace(report, pacemaker=replace(report.pacemaker, state=state)), 0)
+            cluster.local.deliver(
+                replace(report, pacemaker=replace(report.pacemaker, state=state)), 0
+            )
 
 
 def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
@@ -53,12 +62,14 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
         local.settle_on_n1(cluster)
     events, mailbox = list[dict[str, Any]](), Mailbox(aws)
     aws.events.subscribe(lambda _bus, event: events.append(event))
-    arbiter = replace(local.arbiter, notifier=local.announcer(aws))
+    arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     fleet_store = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
     reconciler = Reconciler(
         arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.settings.cli_options
     )
-    problems = drawn([c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6))
+    problems = generate_problems(
+        [c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6)
+    )
     problems_by_minute, start_ms, pager_events, heartbeats = (
         by_minute(problems),
         local.now_ms,
@@ -78,7 +89,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
         events.clear()
     print(f"{len(problems)} problems, {len(pager_events) // 2} alerts")  # noqa: T201 - for `-rP`
     assert len(pager_events) > 40
-    assert wrong(problems, pager_events) == []
+    assert list_paging_errors(problems, pager_events) == []
     assert heartbeats == minutes - 1
     assert len(mailbox.new()) == len(pager_events)
 
@@ -90,9 +101,9 @@ def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
     local.settle_on_n1(cluster)
     events = list[dict[str, Any]]()
     aws.events.subscribe(lambda _bus, event: events.append(event))
-    arbiter = replace(local.arbiter, notifier=local.announcer(aws))
+    arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     reconciler, key = (
-        replace(Watched(local, cluster).watch, arbiter=arbiter),
+        replace(LocalReconciler(local, cluster).reconciler, arbiter=arbiter),
         f"{cluster.id}/eip/down",
     )
     for minute in range(9):
@@ -100,13 +111,13 @@ def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
             aws.faults.set("error", service=service, code="AccessDenied", status=403)
         if minute in (3, 7):
             aws.faults.clear()
-        local.hear(cluster.runs("n1", state="stopped" if minute < 5 else "started"), 60)
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1", state="stopped" if minute < 5 else "started"), 60)
+        local.deliver(cluster.stands_by("n2"))
         reconciler.run()
     detail_types = [e["detail-type"] for e in events if e["detail"].get("key") == key]
     assert detail_types == ["Problem Opened", "Problem Resolved"]
     reconciler.fleet_store.save_silences(cluster.id, {key: 2**42})
-    local.hear(cluster.runs("n1"), 3_600)
+    local.deliver(cluster.runs("n1"), 3_600)
     reconciler.run()
     assert not reconciler.fleet_store.read_last_check(cluster.id).silences.get(key), (
         "a silence must not apply to the next outage"
@@ -114,7 +125,7 @@ def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
 
 
 def test_node_name_in_email_is_not_a_link(aws: EmbeddedAws, local: Local) -> None:
-    mailbox, notifier = Mailbox(aws), local.announcer(aws)
+    mailbox, notifier = Mailbox(aws), local.build_notifier(aws)
     detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
     notifier.enqueue(Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x"}))
     assert notifier.flush()

@@ -14,7 +14,7 @@ AUTHOR = {"by": "alice", "reason": "kernel update"}
 
 
 def read_latest_entry(cluster: Cluster) -> dict[str, Any]:
-    entry = cluster.operate("history", limit=1)["entries"][0]
+    entry = cluster.call_api("history", limit=1)["entries"][0]
     assert isinstance(entry, dict)
     return entry
 
@@ -33,12 +33,12 @@ def test_pause_and_resume_are_recorded_with_author_and_reason(
     cluster: Cluster, author: dict[str, str], suffix: str
 ) -> None:
     cluster.settle_on_n1()
-    response = cluster.operate("pause", minutes=5, **author)
+    response = cluster.call_api("pause", minutes=5, **author)
     entry = read_latest_entry(cluster)
     assert (entry["kind"], entry["rule"]) == ("update", "pause")
     assert (entry["resource"], entry["term"]) == (ALL_RESOURCES, 0)
     assert entry["message"] == f"{response['message']}{suffix}"
-    response = cluster.operate("resume", **author)
+    response = cluster.call_api("resume", **author)
     entry = read_latest_entry(cluster)
     assert (entry["kind"], entry["rule"]) == ("update", "resume")
     assert entry["message"] == f"{response['message']}{suffix}"
@@ -46,19 +46,19 @@ def test_pause_and_resume_are_recorded_with_author_and_reason(
 
 def test_move_that_resume_unblocks_is_recorded_after_the_resume(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("pause", minutes=5)
-    cluster.say(cluster.report("n1", cause="release"))
-    cluster.say(cluster.keeps_claiming("n2", lost=()))
-    cluster.operate("resume", **AUTHOR)
-    moved, resumed, paused, _ = cluster.operate("history")["entries"]
+    cluster.call_api("pause", minutes=5)
+    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.keeps_claiming("n2", lost=()))
+    cluster.call_api("resume", **AUTHOR)
+    moved, resumed, paused, _ = cluster.call_api("history")["entries"]
     assert [entry["rule"] for entry in (moved, resumed, paused)] == ["R061", "resume", "pause"]
 
 
 def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
-    cluster.say(cluster.keeps_claiming("n2", lost=()))
-    grant, accepted, _ = cluster.operate("history")["entries"]
+    cluster.call_api("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
+    cluster.send(cluster.keeps_claiming("n2", lost=()))
+    grant, accepted, _ = cluster.call_api("history")["entries"]
     assert (grant["kind"], grant["rule"]) == ("grant", "R020")
     assert (accepted["kind"], accepted["rule"], accepted["resource"]) == (
         "update",
@@ -73,9 +73,9 @@ def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None
 
 def test_entry_of_a_new_request_names_the_request_that_it_replaces(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
-    cluster.operate("failover", target="n2", request_id="ops-2", by="alice")
-    replaced, first, _ = cluster.operate("history")["entries"]
+    cluster.call_api("switchover", active_node="n1", target="n2", request_id="ops-1")
+    cluster.call_api("failover", target="n2", request_id="ops-2", by="alice")
+    replaced, first, _ = cluster.call_api("history")["entries"]
     move = f"{cluster.public_ip} (eip) from n1 to n2"
     assert (first["rule"], first["message"]) == (
         "switchover",
@@ -89,15 +89,15 @@ def test_entry_of_a_new_request_names_the_request_that_it_replaces(cluster: Clus
 
 def test_failover_to_the_active_node_ends_the_pending_request(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("switchover", active_node="n1", target="n2", request_id="ops-1")
-    response = cluster.operate("failover", target="n1", request_id="ops-2", by="alice")
+    cluster.call_api("switchover", active_node="n1", target="n2", request_id="ops-1")
+    response = cluster.call_api("failover", target="n1", request_id="ops-2", by="alice")
     assert (response["outcome"], cluster.address.request) == ("moved", None)
 
 
 def test_actions_that_change_nothing_are_not_recorded(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     before = cluster.history()
-    cluster.operate("failover", target="n2", dry_run=True, **AUTHOR)
-    cluster.operate("failover", target="n1", **AUTHOR)
-    cluster.operate("status")
+    cluster.call_api("failover", target="n2", dry_run=True, **AUTHOR)
+    cluster.call_api("failover", target="n1", **AUTHOR)
+    cluster.call_api("status")
     assert cluster.history() == before

@@ -33,10 +33,10 @@ class TestDoctor:
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
-        cluster.say(cluster.runs("n1"))
-        cluster.say(cluster.stands_by("n2"))
+        cluster.send(cluster.runs("n1"))
+        cluster.send(cluster.stands_by("n2"))
         since = aws.journal.now()
-        response = cluster.operate("doctor")
+        response = cluster.call_api("doctor")
         assert response["outcome"] == "ok", response
         messages = [check["message"] for check in response["checks"]]
         address_label = f"{cluster.public_ip} (eip)"
@@ -56,8 +56,8 @@ class TestDoctor:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.runs("n1"))
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1"))
+        local.deliver(cluster.stands_by("n2"))
         aws.faults.set(
             "error",
             principal="local",
@@ -75,8 +75,8 @@ class TestDoctor:
     ) -> None:
         local.settle_on_n1(cluster)
         local.wait(60)
-        local.hear(cluster.runs("n1"))
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1"))
+        local.deliver(cluster.stands_by("n2"))
         cluster.world.associate("n2")
         assert (
             "away from n1 outside the arbiter: EC2 showed it on eni-"
@@ -87,8 +87,8 @@ class TestDoctor:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.runs("n1"))
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1"))
+        local.deliver(cluster.stands_by("n2"))
         aws.faults.describe_lag_seconds = 600.0
         assert self.find_failed_checks(local, cluster) == {}
 
@@ -98,8 +98,8 @@ class TestDoctor:
         local.settle_on_n1(cluster)
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
         aws.faults.set("error", principal="local", operation="AssociateAddress", **refusal)
-        local.hear(cluster.report("n1", cause="release"))
-        local.hear(cluster.claims("n2", lost=()))
+        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.claims("n2", lost=()))
         expected = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
         assert expected in self.find_failed_checks(local, cluster)["down"]
 
@@ -119,15 +119,15 @@ class TestWithoutEc2:
     def make_healthy(self, cluster: Cluster) -> None:
         cluster.local.settle_on_n1(cluster)
         for report in (cluster.runs("n1"), cluster.stands_by("n2")):
-            cluster.local.hear(report)
+            cluster.local.deliver(report)
 
     @pytest.mark.parametrize("operation", ["DescribeAddresses", "AssociateAddress"])
     def test_ec2_timeout_fails_one_check_and_skips_the_remaining_ec2_checks(
         self, aws: EmbeddedAws, cluster: Cluster, operation: str
     ) -> None:
         cluster.settle_on_n1()
-        cluster.say(cluster.runs("n1"))
-        cluster.say(cluster.stands_by("n2"))
+        cluster.send(cluster.runs("n1"))
+        cluster.send(cluster.stands_by("n2"))
         aws.faults.set("blackhole", principal="Api", operation=operation)
         since = aws.journal.now()
         invocation = aws.invoke("Api", {"action": "doctor", "cluster": cluster.id})

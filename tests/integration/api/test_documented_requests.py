@@ -31,17 +31,17 @@ def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> No
     requests, expected_responses = documents[::2], documents[1::2]
     assert len(requests) == len(expected_responses) >= 7
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1", for_ms=0))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.runs("n1", for_ms=0))
+    cluster.send(cluster.stands_by("n2"))
     cluster.aws.invoke("Reconciler", {})
     for request, expected in zip(requests, expected_responses, strict=True):
         action = request["action"]
         if "cluster" in request:
             request["cluster"] = cluster.id
         if expected["outcome"] == "moved":  # Simulate that Pacemaker moved the service.
-            cluster.say(cluster.stands_by(str(cluster.holder)))
+            cluster.send(cluster.stands_by(str(cluster.holder)))
             for report in (cluster.keeps_claiming, cluster.runs) if action != "move-ip" else ():
-                cluster.say(report("n2", lost=()))
+                cluster.send(report("n2", lost=()))
         response = cluster.aws.invoke("Api", request).result
         if response["outcome"] == "unknown":  # The table can time out on a busy machine, so retry.
             response = cluster.aws.invoke("Api", request).result
@@ -51,7 +51,7 @@ def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> No
 
 
 def test_overview_table_lists_every_action(cluster: Cluster) -> None:
-    error_message = cluster.operate("none of them")["message"]
+    error_message = cluster.call_api("none of them")["message"]
     actions = error_message.removeprefix("action is 'none of them': expected one of ").split(", ")
     overview = PAGE.read_text().partition("\n## Outcomes")[0]
     table = re.findall(r"^\| `([\w-]+)` \|", overview, re.MULTILINE)

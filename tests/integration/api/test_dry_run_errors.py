@@ -16,7 +16,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.reply import EC2_DENIED, Reply
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local, client
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 from support.moves import ASSOCIATE
 from support.writes import write_address
 
@@ -42,17 +42,17 @@ def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, INCONCLUSIVE[fault])
     with pytest.raises(RefusedError):
-        local.order(cluster)
-    assert local.order(cluster, force=True)["outcome"] == "accepted"
+        local.request_failover(cluster)
+    assert local.request_failover(cluster, force=True)["outcome"] == "accepted"
 
 
 def test_forced_move_proceeds_after_one_throttled_dry_run(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.stands_by("n1"))
+    local.deliver(cluster.stands_by("n1"))
     fail_dry_runs(aws, INCONCLUSIVE["throttled"], times=1)
-    local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
+    local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
     assert cluster.world.holder() == "n2"
 
 
@@ -62,29 +62,29 @@ def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
     with pytest.raises(RefusedError, match="UnauthorizedOperation"):
-        local.order(cluster, force=True)
+        local.request_failover(cluster, force=True)
     assert cluster.address.request is None
 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
-    aws: EmbeddedAws, watched: Watched, fault: str
+    aws: EmbeddedAws, watched: LocalReconciler, fault: str
 ) -> None:
-    watched.calm()
+    watched.send_heartbeats()
     fail_dry_runs(aws, INCONCLUSIVE[fault])
-    assert watched.look(1) == {"clusters": 1, "not_ready": 0}
+    assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
 
 
 @pytest.mark.parametrize("fault", ["throttled", "connection reset"])
 def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
-    aws: EmbeddedAws, watched: Watched, fault: str
+    aws: EmbeddedAws, watched: LocalReconciler, fault: str
 ) -> None:
     """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
     cluster, local = watched.cluster, watched.local
     claim = local.n1_dies(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403}, times=2)
-    local.hear(claim)
-    local.hear(cluster.stands_by("n1", claim=1))
+    local.deliver(claim)
+    local.deliver(cluster.stands_by("n1", claim=1))
     denied = replace(
         cluster.address, replies={cluster.instance("n1"): Reply(EC2_DENIED, 2**40, 1, local.now_ms)}
     )
@@ -92,7 +92,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     write_address(local.arbiter.store, cluster.snapshot, denied)
     fail_dry_runs(aws, INCONCLUSIVE[fault], times=1)
 
-    assert watched.look(0.1)["clusters"] == 1
+    assert watched.run_once(0.1)["clusters"] == 1
 
     assert cluster.address.replies[cluster.instance("n1")].reason == EC2_DENIED
 

@@ -35,14 +35,14 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     if "cluster" in payload:
         payload["cluster"] = cluster.id
     if payload["action"] == "cancel":
-        cluster.operate("failover", target="n2", request_id=payload["request"])
+        cluster.call_api("failover", target="n2", request_id=payload["request"])
     if payload["action"] == "silence":
-        cluster.say(cluster.stands_by("n1"))
+        cluster.send(cluster.stands_by("n1"))
         payload["problem"] = payload["problem"].replace("web", cluster.id)
     if payload.get("target", "").startswith("i-"):
         payload["target"] = cluster.instance("n2")
     if payload["action"] == "move-ip":
-        cluster.say(cluster.stands_by("n1"))
+        cluster.send(cluster.stands_by("n1"))
     if payload["action"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Api", payload)
@@ -102,7 +102,7 @@ def group(new_cluster: NewCluster, local: Local) -> Cluster:
     """Return a cluster in which n1 is active with two addresses in one resource group."""
     cluster = new_cluster(resources=("eip", "vip"))
     for node, state in (("n1", "started"), ("n2", "stopped")):
-        local.hear(cluster.report(node, resources=build_group_states(state, state)))
+        local.deliver(cluster.report(node, resources=build_group_states(state, state)))
     return cluster
 
 
@@ -121,34 +121,34 @@ def test_force_overrides_standby_mode_but_not_maintenance_mode(
     web: Cluster, local: Local, dry_run: bool
 ) -> None:
     online = web.stands_by("n2").pacemaker
-    local.hear(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
+    local.deliver(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
     with pytest.raises(RefusedError, match="n2 is in maintenance mode, so it cannot take over"):
-        local.order(web, force=True, dry_run=dry_run)
-    local.hear(web.stands_by("n2", pacemaker=replace(online, state="standby")))
+        local.request_failover(web, force=True, dry_run=dry_run)
+    local.deliver(web.stands_by("n2", pacemaker=replace(online, state="standby")))
     with pytest.raises(RefusedError, match="n2 is in standby mode; use `force`"):
-        local.order(web, dry_run=dry_run)
-    local.order(web, force=True, dry_run=dry_run)
+        local.request_failover(web, dry_run=dry_run)
+    local.request_failover(web, force=True, dry_run=dry_run)
     assert (web.address.request is None) == dry_run
 
 
 def test_forced_failover_is_refused_when_the_target_was_lost_and_has_not_reported_since(
     web: Cluster, local: Local
 ) -> None:
-    local.hear(web.runs("n1", lost=("n2",)), after_seconds=5)
+    local.deliver(web.runs("n1", lost=("n2",)), after_seconds=5)
     with pytest.raises(RefusedError, match="n2 has not reported since n1 lost contact with it"):
-        local.order(web, force=True)
+        local.request_failover(web, force=True)
 
 
 @pytest.mark.parametrize("action", ["failover", "move-ip"])
 def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster, action: str) -> None:
-    web.say(web.stands_by("n1"))
-    web.say(web.stands_by("n2"))
+    web.send(web.stands_by("n1"))
+    web.send(web.stands_by("n2"))
     before = web.table()
-    assert web.operate(action, target="n2", dry_run=True)["outcome"] == "would-move"
+    assert web.call_api(action, target="n2", dry_run=True)["outcome"] == "would-move"
     web.aws.faults.set(
         "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
-    assert "to n2: UnauthorizedOperation" in refused(web.operate(action, target="n2", force=True))
+    assert "to n2: UnauthorizedOperation" in refused(web.call_api(action, target="n2", force=True))
     assert (web.table(), web.world.holder()) == (before, "n1")
 
 
@@ -161,38 +161,38 @@ class TestRequestIds:
             local.switch_over(web, target, request_id=request_id)
         before = web.item()
         for target, request_id in requests[1:]:
-            local.order(web, target, request_id=request_id)
+            local.request_failover(web, target, request_id=request_id)
         assert web.item() == before
-        local.order(web, request_id="ops-0")
+        local.request_failover(web, request_id="ops-0")
         assert web.address.request is not None, (
             "an ID that is no longer stored starts a new request"
         )
 
     @pytest.mark.parametrize(
-        "send_first_request", [Local.order, Local.switch_over], ids=["pending", "ended"]
+        "send_first_request", [Local.request_failover, Local.switch_over], ids=["pending", "ended"]
     )
     def test_id_can_be_reused_only_for_the_same_request(
         self, web: Cluster, local: Local, send_first_request: Any
     ) -> None:
         send_first_request(local, web)
         before = web.item()
-        local.order(web, action="switchover", active_node="n1")
-        assert local.order(web, dry_run=True)["outcome"] == "would-not-move"
+        local.request_failover(web, action="switchover", active_node="n1")
+        assert local.request_failover(web, dry_run=True)["outcome"] == "would-not-move"
         for target, force in (("n1", False), ("n2", True)):
             with pytest.raises(RefusedError, match="ops-1 was already used for"):
-                local.order(web, target, force=force)
+                local.request_failover(web, target, force=force)
         assert web.item() == before
 
 
 def test_cancel_ends_only_the_specified_request(web: Cluster, local: Local) -> None:
-    local.order(web)
-    assert "is ops-1, not ops-2" in refused(web.operate("cancel", request="ops-2"))
-    assert web.operate("cancel", request="ops-1")["outcome"] == "canceled"
-    local.order(web)
-    assert "no failover request is pending" in refused(web.operate("cancel")), (
+    local.request_failover(web)
+    assert "is ops-1, not ops-2" in refused(web.call_api("cancel", request="ops-2"))
+    assert web.call_api("cancel", request="ops-1")["outcome"] == "canceled"
+    local.request_failover(web)
+    assert "no failover request is pending" in refused(web.call_api("cancel")), (
         "reusing the ID of a canceled request must not restart it"
     )
-    local.order(web, request_id="ops-2")
+    local.request_failover(web, request_id="ops-2")
     assert web.address.request is not None
 
 
@@ -203,31 +203,31 @@ class TestResourceGroup:
     def test_group_has_one_request_regardless_of_the_address_specified(
         self, group: Cluster, local: Local
     ) -> None:
-        local.order(group, resource="eip")
-        local.order(group, resource="vip", request_id="ops-2")
-        local.order(group, resource="vip")
+        local.request_failover(group, resource="eip")
+        local.request_failover(group, resource="vip", request_id="ops-2")
+        local.request_failover(group, resource="vip")
         assert self.list_pending_ids(group) == ["ops-2"]
-        assert group.operate("cancel", resource="vip")["request"] == "ops-2"
+        assert group.call_api("cancel", resource="vip")["request"] == "ops-2"
         assert self.list_pending_ids(group) == []
 
     @pytest.mark.parametrize("resource", ["eip", "vip"])
     def test_request_is_pending_until_every_resource_has_started(
         self, group: Cluster, local: Local, resource: str
     ) -> None:
-        local.order(group, resource=resource)
+        local.request_failover(group, resource=resource)
         for states in (("starting", "stopped"), ("started", "starting"), ("started", "started")):
             assert self.list_pending_ids(group) == ["ops-1"]
-            local.hear(group.report("n2", resources=build_group_states(*states)))
+            local.deliver(group.report("n2", resources=build_group_states(*states)))
         assert self.list_pending_ids(group) == []
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
 
     def test_move_ip_moves_all_addresses_of_the_group(self, group: Cluster, local: Local) -> None:
-        local.hear(group.report("n1", resources=build_group_states("stopped", "stopped")))
+        local.deliver(group.report("n1", resources=build_group_states("stopped", "stopped")))
         assert move_ip(group, local)["message"].count("is on n2") == 2
 
 
 def move_ip(cluster: Cluster, local: Local, **fields: Any) -> dict[str, Any]:
-    return local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", **fields})
+    return local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", **fields})
 
 
 class TestMoveIp:
@@ -241,9 +241,9 @@ class TestMoveIp:
             entry
             == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: moved manually (by alice)"
         )
-        local.hear(web.stands_by("n2"))
+        local.deliver(web.stands_by("n2"))
         assert web.world.holder() == "n2"
-        local.hear(web.claims("n1", lost=()))
+        local.deliver(web.claims("n1", lost=()))
         assert web.world.holder() == "n1"
 
     def test_move_ip_is_refused_during_a_claim_a_move_or_a_pending_request(
@@ -251,10 +251,10 @@ class TestMoveIp:
     ) -> None:
         with pytest.raises(RefusedError, match="n1 runs the service and would take"):
             move_ip(web, local, force=True)
-        local.hear(web.stands_by("n1"))
+        local.deliver(web.stands_by("n1"))
         local.crashes(3, lambda: move_ip(web, local))
         with pytest.raises(RefusedError, match="is being moved"):
             move_ip(web, local, force=True)
-        local.order(web)
+        local.request_failover(web)
         with pytest.raises(RefusedError, match="failover request ops-1 is pending"):
             move_ip(web, local, force=True)

@@ -40,8 +40,8 @@ def corrupt_timestamp(item: Item) -> None:
 @pytest.fixture
 def settled(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1", next_report_within_ms=60_000))
-    cluster.say(cluster.stands_by("n2", next_report_within_ms=60_000))
+    cluster.send(cluster.runs("n1", next_report_within_ms=60_000))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=60_000))
     return cluster
 
 
@@ -147,11 +147,11 @@ def test_list_is_refused_when_all_dynamodb_calls_fail(aws: EmbeddedAws, settled:
 
 
 def test_pending_request_and_pause_are_listed_as_in_status(settled: Cluster) -> None:
-    settled.operate("failover", target="n2", request_id="ops-1")
-    settled.operate("pause", minutes=5, by="alice", reason="a drill")
+    settled.call_api("failover", target="n2", request_id="ops-1")
+    settled.call_api("pause", minutes=5, by="alice", reason="a drill")
     with fleet(settled, [settled.id]):
         (summary,) = list_clusters(settled)["clusters"]
-    status = settled.operate("status")
+    status = settled.call_api("status")
     assert summary["request"] == status["addresses"][0]["request"]
     assert summary["request"]["id"] == "ops-1"
     assert (summary["paused_until"], summary["paused_until_ms"]) == (

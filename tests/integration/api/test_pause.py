@@ -12,64 +12,64 @@ from support.local_arbiter import Local
 
 def test_pause_blocks_a_move_and_resume_runs_it_immediately(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    assert cluster.operate("pause", minutes=5)["outcome"] == "paused"
-    cluster.say(cluster.report("n1", cause="release"))
-    blocked = cluster.say(cluster.keeps_claiming("n2", lost=()))
+    assert cluster.call_api("pause", minutes=5)["outcome"] == "paused"
+    cluster.send(cluster.report("n1", cause="release"))
+    blocked = cluster.send(cluster.keeps_claiming("n2", lost=()))
     assert rules(blocked) == ["R010"]
     (entry,) = lines(blocked)
     assert "R061 would apply: n2 gets" in entry["details"]
     assert cluster.world.holder() == "n1"
-    assert cluster.operate("resume")["outcome"] == "resumed"
+    assert cluster.call_api("resume")["outcome"] == "resumed"
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
 
 
 def test_failover_request_runs_while_paused(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.operate("pause", minutes=5)
-    assert cluster.operate("status")["paused_until_ms"] is not None
+    cluster.call_api("pause", minutes=5)
+    assert cluster.call_api("status")["paused_until_ms"] is not None
     cluster.local.switch_over(cluster)
     assert cluster.world.holder() == "n2"
 
 
 def test_pause_expires_after_its_duration(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
-    local.hear(cluster.report("n1", cause="release"))
-    local.hear(cluster.claims("n2", lost=()), after_seconds=299)
+    local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
+    local.deliver(cluster.report("n1", cause="release"))
+    local.deliver(cluster.claims("n2", lost=()), after_seconds=299)
     assert cluster.world.holder() == "n1"
-    local.hear(cluster.claims("n2", lost=()), after_seconds=2)
+    local.deliver(cluster.claims("n2", lost=()), after_seconds=2)
     assert cluster.world.holder() == "n2"
 
 
 def test_pause_can_be_extended_but_not_shortened(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
-    first = local.operate({**pause, "minutes": 120})
+    first = local.call_api({**pause, "minutes": 120})
     before = cluster.table()
     local.wait(60)
     with pytest.raises(RefusedError) as refusal:
-        local.operate({**pause, "minutes": 1})
+        local.call_api({**pause, "minutes": 1})
     assert str(refusal.value) == (
         f"{cluster.id} is already paused until {format_timestamp(first['until_ms'])}; "
         "to shorten the pause, `resume` first"
     )
     assert cluster.table() == before
-    longer = local.operate({**pause, "minutes": 180})
+    longer = local.call_api({**pause, "minutes": 180})
     assert longer["message"].endswith(
         f"; it was previously paused until {format_timestamp(first['until_ms'])}"
     )
     assert cluster.snapshot.paused_until_ms == longer["until_ms"]
-    local.operate({"action": "resume", "cluster": cluster.id})
-    assert "previously" not in local.operate({**pause, "minutes": 1})["message"]
+    local.call_api({"action": "resume", "cluster": cluster.id})
+    assert "previously" not in local.call_api({**pause, "minutes": 1})["message"]
     local.wait(61)
-    assert "previously" not in local.operate({**pause, "minutes": 1})["message"], (
+    assert "previously" not in local.call_api({**pause, "minutes": 1})["message"], (
         "the last pause expired"
     )
 
 
 def test_resume_reports_that_the_cluster_was_not_paused(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    assert "was not paused" in cluster.operate("resume")["message"]
+    assert "was not paused" in cluster.call_api("resume")["message"]
 
 
 def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
@@ -77,9 +77,9 @@ def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
 ) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
-    first = local.operate({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
-    second = local.operate({**pause, "minutes": 60, "by": "alice"})
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    first = local.call_api({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
+    second = local.call_api({**pause, "minutes": 60, "by": "alice"})
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     assert status["message"].endswith(" UTC. Paused by alice.")
     assert status["paused_by"] == "by alice"
     assert status["replaced_pause"] == f"until {first['until']} (by bob: “kernel”)"
@@ -88,12 +88,12 @@ def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
     ]
     assert check["message"] == status["message"]
     with pytest.raises(RefusedError, match=r"already paused until .* \(by alice\)"):
-        local.operate({**pause, "minutes": 1})
-    resumed = local.operate({"action": "resume", "cluster": cluster.id, "by": "carol"})
+        local.call_api({**pause, "minutes": 1})
+    resumed = local.call_api({"action": "resume", "cluster": cluster.id, "by": "carol"})
     assert resumed["message"].endswith(
         f"its pause (by alice) would have ended at {second['until']}"
     )
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     assert (status["paused_until"], status["paused_by"], status["replaced_pause"]) == (None,) * 3
-    local.operate({**pause, "minutes": 1})
+    local.call_api({**pause, "minutes": 1})
     assert (cluster.snapshot.paused_by, cluster.snapshot.replaced_pause) == ("", "")

@@ -27,7 +27,7 @@ class TestHistory:
     def test_entries_are_newest_first_with_rule_and_message(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
         cluster.local.switch_over(cluster)
-        response = cluster.operate("history")
+        response = cluster.call_api("history")
         assert (response["outcome"], response["cluster"]) == ("ok", cluster.id)
         completed, moved, accepted, first = response["entries"]
         assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "update", 1)
@@ -46,7 +46,7 @@ class TestHistory:
         cluster.settle_on_n1()
         cluster.local.switch_over(cluster)
         since = aws.journal.now()
-        response = cluster.operate("history", limit=1)
+        response = cluster.call_api("history", limit=1)
         assert [entry["term"] for entry in response["entries"]] == [2]
         operations = [call.operation for call in cluster.calls(since, "Api")]
         assert operations == ["GetItem", "Query"]
@@ -68,10 +68,10 @@ class TestPlan:
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
-        cluster.say(cluster.runs("n1", for_ms=0))
-        cluster.say(cluster.stands_by("n2"))
+        cluster.send(cluster.runs("n1", for_ms=0))
+        cluster.send(cluster.stands_by("n2"))
         before, since = cluster.table(), aws.journal.now()
-        response = cluster.operate("plan", node="n1")
+        response = cluster.call_api("plan", node="n1")
         (address,) = response["addresses"]
         assert (address["from"], address["to"], address["rule"]) == ("n1", "n2", "R070")
         moves = f"{cluster.public_ip} (eip) moves to n2"
@@ -83,7 +83,7 @@ class TestPlan:
     def test_plan_matches_the_actual_failover(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         planned = self.plan(local, cluster)
-        local.hear(local.n1_dies(cluster))
+        local.deliver(local.n1_dies(cluster))
         assert (planned["to"], planned["rule"]) == (cluster.holder, cluster.address.rule)
         assert cluster.holder == "n2"
 
@@ -100,7 +100,7 @@ class TestPlan:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.stands_by("n2", failing=("disk full",)))
+        local.deliver(cluster.stands_by("n2", failing=("disk full",)))
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
@@ -109,7 +109,7 @@ class TestPlan:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 60})
+        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 60})
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
         expected = f"no node would serve {cluster.public_ip} (eip): {cluster.id} is paused"
@@ -120,7 +120,7 @@ class TestPlan:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # n1 lost contact 2 s ago.
+        local.deliver(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # n1 lost contact 2 s ago.
         address = self.plan(local, cluster)
         lost = "n2 has not reported since n1 lost contact with it"
         assert (address["to"], address["reasons"]) == (None, [lost])
@@ -129,7 +129,7 @@ class TestPlan:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.stands_by("n2"))
         reason = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation"
         findings = Ec2Findings(
             local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}

@@ -17,7 +17,7 @@ MAX_SAFE_INTEGER = 2**53 - 1
 
 
 def remove_node(local: Local, cluster: Cluster, node: str, **fields: Any) -> dict[str, Any]:
-    return local.operate({"action": "remove-node", "cluster": cluster.id, "node": node, **fields})
+    return local.call_api({"action": "remove-node", "cluster": cluster.id, "node": node, **fields})
 
 
 def as_n2(report: NodeReport) -> NodeReport:
@@ -35,7 +35,7 @@ class TestRemoveNode:
             local.now_ms,
         )
         with pytest.raises(ReportRejected, match="is not newer"):
-            local.hear(cluster.stands_by("n2", incarnation=2))
+            local.deliver(cluster.stands_by("n2", incarnation=2))
         node = "n2" if by_name else cluster.instance("n2")
         response = remove_node(local, cluster, node, by="alice", reason="its clock was ahead")
         assert response["outcome"] == "removed"
@@ -45,7 +45,7 @@ class TestRemoveNode:
         assert entry["message"]["S"] == (
             f"remove-node: {response['message']} (by alice: “its clock was ahead”)"
         )
-        local.hear(cluster.stands_by("n2", incarnation=2))
+        local.deliver(cluster.stands_by("n2", incarnation=2))
         report = cluster.snapshot.nodes[cluster.instance("n2")].report
         assert report is not None
         assert report.incarnation == 2
@@ -57,7 +57,7 @@ class TestRemoveNode:
         local.settle_on_n1(three_nodes)
         local.wait(3_600)
         for report in (three_nodes.runs("n1"), three_nodes.stands_by("n2")):
-            local.hear(report)
+            local.deliver(report)
         assert "n3 stopped reporting" in local.query("doctor", three_nodes)["message"]
         remove_node(local, three_nodes, "n3")
         assert local.query("doctor", three_nodes)["outcome"] == "ok"
@@ -75,7 +75,7 @@ class TestRemoveNode:
             "active_node": "n1",
             "target": "n2",
         }
-        local.operate({**request, "request_id": "ops-1"})
+        local.call_api({**request, "request_id": "ops-1"})
         before = cluster.table()
         with pytest.raises(RefusedError, match=r"failover request ops-1 is moving .* to n2"):
             remove_node(local, cluster, "n2")
@@ -90,7 +90,7 @@ class TestDuplicateNodeName:
         """Return a three-node cluster in which n3 also reports the node name n2."""
         created = new_cluster(nodes=3)
         local.settle_on_n1(created)
-        local.hear(as_n2(created.stands_by("n3")))
+        local.deliver(as_n2(created.stands_by("n3")))
         return created
 
     @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ class TestDuplicateNodeName:
         before = cluster.table()
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
         with pytest.raises(RefusedError, match=f"{ids} report the same node name n2"):
-            local.operate({"cluster": cluster.id, **request_})
+            local.call_api({"cluster": cluster.id, **request_})
         assert cluster.table() == before
 
     def test_plan_for_the_name_is_refused(self, cluster: Cluster, local: Local) -> None:
@@ -116,8 +116,8 @@ class TestDuplicateNodeName:
             local.query("plan", cluster, node="n2")
 
     def test_failover_by_instance_id_succeeds(self, cluster: Cluster, local: Local) -> None:
-        local.order(cluster, cluster.instance("n2"))
-        local.hear(cluster.claims("n2", lost=()))
+        local.request_failover(cluster, cluster.instance("n2"))
+        local.deliver(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
 
     def test_doctor_shows_the_duplicate_only_while_both_instances_report(
@@ -125,15 +125,15 @@ class TestDuplicateNodeName:
     ) -> None:
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
         expected = f"{ids} both report as n2"
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.stands_by("n2"))
         assert expected in local.query("doctor", cluster)["message"]
         local.wait(60)
-        local.hear(cluster.runs("n1"))
-        local.hear(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1"))
+        local.deliver(cluster.stands_by("n2"))
         assert expected not in local.query("doctor", cluster)["message"]
 
     def test_history_evidence_includes_every_instance(self, cluster: Cluster, local: Local) -> None:
-        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 1})
+        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 1})
         evidence = cluster.history("update")[-1]["evidence"]["S"]
         for node in cluster.world.nodes.values():
             assert f'"{node.instance_id}":{{"node":"n' in evidence

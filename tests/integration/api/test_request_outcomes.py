@@ -31,7 +31,7 @@ def send_request(cluster: Cluster, local: Local) -> SendRequest:
         def sleep(_seconds: float) -> None:
             local.wait(1)
             if queued:
-                local.hear(queued.pop(0), after_seconds=0)
+                local.deliver(queued.pop(0), after_seconds=0)
 
         return "{outcome}: {message}".format(**local.dispatch(request, "ops-1", sleep=sleep))
 
@@ -83,8 +83,8 @@ def test_request_is_accepted_and_then_ends_when_no_node_reports(
 def test_response_names_the_operator_who_canceled_or_replaced_the_request(
     cluster: Cluster, local: Local, send_request: SendRequest, request_: dict[str, Any], reason: str
 ) -> None:
-    local.order(cluster)
-    local.operate({"cluster": cluster.id, "by": "bob", **request_}, "o")
+    local.request_failover(cluster)
+    local.call_api({"cluster": cluster.id, "by": "bob", **request_}, "o")
     assert send_request().startswith(f"ended: {reason} (by bob)")
 
 
@@ -94,7 +94,7 @@ def test_outcome_is_unknown_when_the_history_cannot_be_read(
     local.switch_over(cluster)
     cluster.aws.faults.set("throttle", service="dynamodb", operation="Query")
     assert send_request().startswith("unknown: the failover request has ended")
-    assert cluster.operate("history")["outcome"] == "refused"
+    assert cluster.call_api("history")["outcome"] == "refused"
 
 
 def test_request_reports_an_address_that_was_removed_concurrently(

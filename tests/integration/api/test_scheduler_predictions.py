@@ -27,8 +27,8 @@ CANNOT_RUN = f"n2 cannot run eip: Pacemaker reports “{BAN}”"
 def report_prediction(cluster: Cluster, local: Local, **prediction: Any) -> None:
     """Make n1 the active node and n2 a standby node that reports the given prediction."""
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", for_ms=0))
-    local.hear(cluster.stands_by("n2", **prediction))
+    local.deliver(cluster.runs("n1", for_ms=0))
+    local.deliver(cluster.stands_by("n2", **prediction))
 
 
 def plan(local: Local, cluster: Cluster) -> dict[str, Any]:
@@ -40,7 +40,7 @@ def test_doctor_reports_a_problem_until_the_ban_is_cleared(cluster: Cluster, loc
     report_prediction(cluster, local, **BANNED)
     response = local.query("doctor", cluster)
     assert (response["outcome"], CANNOT_RUN in response["message"]) == ("problems", True)
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n2"))
     assert local.query("doctor", cluster)["outcome"] == "ok"
 
 
@@ -68,7 +68,7 @@ def test_plan_follows_pacemaker_when_the_rules_prefer_another_node(
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:priority": "5"}})
     report_prediction(cluster, local)
-    local.hear(cluster.stands_by("n3", next_node="n2"))
+    local.deliver(cluster.stands_by("n3", next_node="n2"))
     address = plan(local, cluster)
     assert (address["to"], address["pacemaker"]) == ("n2", {"n2": "n2", "n3": "n2"})
 
@@ -78,7 +78,7 @@ def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
     report_prediction(cluster, local, next_node="n3")
-    local.hear(cluster.stands_by("n3"))
+    local.deliver(cluster.stands_by("n3"))
     assert plan(local, cluster)["to"] == "n2", "Pacemaker tries n2 after n3"
     report_prediction(cluster, local, next_node="n3", could_run=False)
     address = plan(local, cluster)
@@ -93,7 +93,7 @@ def test_plan_notes_when_the_predictions_of_the_nodes_differ(
 ) -> None:
     cluster = new_cluster(3)
     report_prediction(cluster, local)
-    local.hear(cluster.stands_by("n3"))
+    local.deliver(cluster.stands_by("n3"))
     assert (
         "the nodes disagree on where Pacemaker starts eip (n2 says n2, n3 says n3)"
         in plan(local, cluster)["message"]
@@ -103,21 +103,21 @@ def test_plan_notes_when_the_predictions_of_the_nodes_differ(
 def test_failover_to_a_banned_node_requires_force(cluster: Cluster, local: Local) -> None:
     report_prediction(cluster, local, **BANNED)
     with pytest.raises(RefusedError, match=CANNOT_RUN):
-        local.order(cluster)
-    assert local.order(cluster, force=True)["outcome"] == "accepted"
+        local.request_failover(cluster)
+    assert local.request_failover(cluster, force=True)["outcome"] == "accepted"
 
 
 def test_claim_is_granted_regardless_of_the_prediction(cluster: Cluster, local: Local) -> None:
     report_prediction(cluster, local, **BANNED)
-    local.hear(cluster.report("n1", cause="release", for_ms=0))
-    local.hear(cluster.claims("n2", lost=(), **BANNED))
+    local.deliver(cluster.report("n1", cause="release", for_ms=0))
+    local.deliver(cluster.claims("n2", lost=(), **BANNED))
     assert (cluster.holder, cluster.address.rule) == ("n2", "R061")
 
 
 def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: Local) -> None:
     """The last report of n1 is only seconds old and shows the service as running."""
     report_prediction(cluster, local)
-    local.hear(local.n1_dies(cluster))
-    local.hear(cluster.runs("n2", lost=("n1",), for_ms=0))
+    local.deliver(local.n1_dies(cluster))
+    local.deliver(cluster.runs("n2", lost=("n1",), for_ms=0))
     (address,) = local.query("plan", cluster, node="n2")["addresses"]
     assert (address["from"], address["to"], address["pacemaker"]) == ("n2", None, {})

@@ -17,7 +17,7 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
-    status = cluster.operate("status")
+    status = cluster.call_api("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
     assert (
         status["message"]
@@ -42,8 +42,8 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
 
 def test_status_shows_when_the_pause_ends(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    paused = local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    paused = local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     assert (status["paused_until_ms"], status["paused_until"]) == (
         paused["until_ms"],
         paused["until"],
@@ -57,9 +57,9 @@ def test_status_shows_the_pending_request_and_when_it_expires(
 ) -> None:
     local.settle_on_n1(cluster)
     request = {"cluster": cluster.id, "active_node": "n1", "target": "n2", "request_id": "ops-1"}
-    local.operate({"action": "switchover", **request})
+    local.call_api({"action": "switchover", **request})
     issued_ms = local.now_ms
-    (address,) = local.operate({"action": "status", "cluster": cluster.id})["addresses"]
+    (address,) = local.call_api({"action": "status", "cluster": cluster.id})["addresses"]
     assert address["request"] == {
         "id": "ops-1",
         "target": "n2",
@@ -75,9 +75,9 @@ def test_status_shows_the_address_as_moving_when_ec2_refuses_the_move(
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
-    local.hear(cluster.stands_by("n1"))
-    local.hear(cluster.claims("n2", lost=(), public_ips=()))
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    local.deliver(cluster.stands_by("n1"))
+    local.deliver(cluster.claims("n2", lost=(), public_ips=()))
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     assert status["addresses"][0]["phase"] == "moving"
     assert f"EC2 refused to move {cluster.public_ip} to n2" in status["message"]
 
@@ -86,12 +86,12 @@ def test_status_starts_with_the_problems_and_shows_when_they_began(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1"))
-    local.hear(cluster.stands_by("n2"))
-    local.hear(cluster.report("n1", state="failed", for_ms=7_000), after_seconds=5)
+    local.deliver(cluster.runs("n1"))
+    local.deliver(cluster.stands_by("n2"))
+    local.deliver(cluster.report("n1", state="failed", for_ms=7_000), after_seconds=5)
     local.wait(60)
-    local.hear(cluster.runs("n1", state="stopped", for_ms=30_000))
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    local.deliver(cluster.runs("n1", state="stopped", for_ms=30_000))
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     down, silent = status["problems"]
     assert (status["severity"], status["state"]) == ("critical", "down")
     assert status["message"] == (
@@ -106,6 +106,8 @@ def test_node_lost_by_a_peer_is_silent_before_its_report_deadline(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.stands_by("n2", lost=("n1",)), after_seconds=3)  # n2 lost contact 2 s ago.
-    nodes = local.operate({"action": "status", "cluster": cluster.id})["nodes"]
+    local.deliver(
+        cluster.stands_by("n2", lost=("n1",)), after_seconds=3
+    )  # n2 lost contact 2 s ago.
+    nodes = local.call_api({"action": "status", "cluster": cluster.id})["nodes"]
     assert {node["node"]: node["silent"] for node in nodes} == {"n1": True, "n2": False}

@@ -47,7 +47,7 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
-    assert refused(cluster.operate("failover", target="n2", dryrun=True)) == (
+    assert refused(cluster.call_api("failover", target="n2", dryrun=True)) == (
         "failover does not accept 'dryrun': "
         "it accepts active_node, by, cluster, dry_run, force, reason, request_id, resource, "
         "target, wait_seconds"
@@ -77,7 +77,7 @@ def test_action_refuses_unknown_fields(
     cluster.settle_on_n1()
     before = cluster.table()
     unknown_fields = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
-    reason = refused(cluster.operate(action, **request_, **unknown_fields))
+    reason = refused(cluster.call_api(action, **request_, **unknown_fields))
     assert reason.startswith(f"{action} does not accept '\\x07', 'a', 'b' and 2 more: ")
     assert reason.endswith(f": it accepts {accepted_fields}")
     assert cluster.table() == before
@@ -86,7 +86,7 @@ def test_action_refuses_unknown_fields(
 def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     context = {"dashboardName": "eip-arbiter", "theme": "dark"}
-    response = cluster.operate("failover", target="n2", dry_run=True, widgetContext=context)
+    response = cluster.call_api("failover", target="n2", dry_run=True, widgetContext=context)
     assert response["outcome"] == "would-move"
 
 
@@ -185,7 +185,7 @@ class TestPauseUntil:
         local.settle_on_n1(cluster)
         until = datetime.fromtimestamp((local.now_ms + 90_100) / 1000, UTC)
         request = {"action": "pause", "cluster": cluster.id, "until": until.isoformat()}
-        response = local.operate(request)
+        response = local.call_api(request)
         assert response["until_ms"] == int(until.timestamp() * 1000)
         assert datetime.fromisoformat(response["until"]) == until
         assert cluster.snapshot.paused_until_ms == response["until_ms"]

@@ -73,12 +73,12 @@ def test_resume_ends_the_existing_pause_but_not_a_concurrent_one(
     pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
     resume = {"action": "resume"}
     assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
-    local.operate(pause)
+    local.call_api(pause)
     assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
     assert cluster.snapshot.paused_until_ms == 0
-    local.operate(pause)
+    local.call_api(pause)
     store = ConflictingStore(local, cluster, conflicts=1)
-    store.concurrent_write = lambda: local.operate({**pause, "minutes": 60, "by": "bob"})
+    store.concurrent_write = lambda: local.call_api({**pause, "minutes": 60, "by": "bob"})
     with pytest.raises(RefusedError, match=r"by bob.*newer than your request"):
         local.dispatch(
             {**resume, "cluster": cluster.id}, "r", arbiter=replace(local.arbiter, store=store)

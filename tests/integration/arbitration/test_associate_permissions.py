@@ -39,11 +39,11 @@ def untag(cluster: Cluster, *kinds: str) -> None:
 
 def predict_and_move(cluster: Cluster) -> tuple[bool, bool]:
     """Return whether the doctor predicts that n2 can get the IP, and whether n2 then gets it."""
-    message = cluster.operate("doctor")["message"]
+    message = cluster.call_api("doctor")["message"]
     n2 = cluster.world.nodes["n2"]
     assert message.endswith(f"{n2.instance_id} {n2.interface_id}") == (UNAUTHORIZED in message)
-    cluster.say(cluster.stands_by("n1"))
-    cluster.say(cluster.keeps_claiming("n2", lost=()))
+    cluster.send(cluster.stands_by("n1"))
+    cluster.send(cluster.keeps_claiming("n2", lost=()))
     return UNAUTHORIZED not in message, cluster.world.holder() == "n2"
 
 
@@ -69,10 +69,10 @@ def test_node_with_multiple_interfaces_needs_the_tag_on_its_interface(
     second = ec2.create_network_interface(SubnetId=subnet)["NetworkInterface"]["NetworkInterfaceId"]
     ec2.attach_network_interface(NetworkInterfaceId=second, InstanceId=n2, DeviceIndex=1)
     cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2", incarnation=int(time.time())))
+    cluster.send(cluster.stands_by("n2", incarnation=int(time.time())))
     assert cluster.snapshot.nodes[n2].has_multiple_interfaces
     untag(cluster, *(() if is_tagged else ("interface",)))
-    assert (UNAUTHORIZED not in cluster.operate("doctor")["message"]) == is_tagged
+    assert (UNAUTHORIZED not in cluster.call_api("doctor")["message"]) == is_tagged
 
 
 def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
@@ -87,7 +87,7 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
 def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.times, cluster.aws.guesses.dry_runs_are_slow = Times((2.5,)), True
-    assert "did not answer" not in cluster.operate("doctor")["message"]
+    assert "did not answer" not in cluster.call_api("doctor")["message"]
 
 
 class FakeEc2:

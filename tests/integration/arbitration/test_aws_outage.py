@@ -23,7 +23,7 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
     aws: EmbeddedAws, cluster: Cluster, mode: Mode
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1", cause="release"))
     before, since = cluster.item(), aws.journal.now()
     aws.faults.set(mode, principal="Arbitration", service="dynamodb")
     event = cluster.put(cluster.claims("n2", lost=()))
@@ -37,7 +37,7 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
     assert {call.service for call in cluster.calls(since)} == {"dynamodb"}
 
     aws.faults.clear()
-    assert rules(cluster.say(cluster.claims("n2", lost=()))) == ["R061", "R061"]
+    assert rules(cluster.send(cluster.claims("n2", lost=()))) == ["R061", "R061"]
     assert cluster.world.holder() == "n2"
 
 
@@ -49,11 +49,11 @@ def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
         "throttle", principal="local", operation="DescribeInstances", times=client_attempts
     )
     with pytest.raises(Ec2Error, match="RequestLimitExceeded"):
-        local.hear(cluster.claims("n1", lost=()))
+        local.deliver(cluster.claims("n1", lost=()))
     assert throttled.hits == client_attempts
     with pytest.raises(ReportRejected, match="the next lookup is allowed within 5 s"):
-        local.hear(cluster.claims("n1", lost=()), after_seconds=4.9)
-    local.hear(cluster.claims("n1", lost=()))
+        local.deliver(cluster.claims("n1", lost=()), after_seconds=4.9)
+    local.deliver(cluster.claims("n1", lost=()))
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
 
@@ -72,7 +72,7 @@ def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable
 ) -> None:
     cluster.settle_on_n1()
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
-    reason = refused(cluster.operate("failover", target="n2"))
+    reason = refused(cluster.call_api("failover", target="n2"))
     assert reason.startswith("cannot read the cluster state: ")
     assert reason.endswith("; nothing was done")
     assert "ThrottlingException" in reason

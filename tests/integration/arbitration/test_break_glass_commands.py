@@ -38,7 +38,7 @@ def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
     run_aws_cli(cluster, build_command(cluster, "n2"))
     move_count = len(cluster.moves())
     for for_ms in (0, 4_000):
-        local.hear(
+        local.deliver(
             cluster.claims("n2", state="started", for_ms=for_ms, public_ips=(cluster.public_ip,))
         )
         local.now_ms += 4_000

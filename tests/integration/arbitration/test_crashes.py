@@ -55,46 +55,46 @@ class Scenario:
 
 def first_claim(cluster: Cluster, local: Local) -> Step:
     claim = cluster.claims("n2", lost=())
-    return lambda: local.hear(claim)
+    return lambda: local.deliver(claim)
 
 
 def dead_holder(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    return lambda: local.hear(claim)
+    return lambda: local.deliver(claim)
 
 
 def unfinished_move(cluster: Cluster, local: Local) -> Step:
     local.crashes(after=2, what=dead_holder(cluster, local))
     claim = cluster.claims("n2")
-    return lambda: local.hear(claim, after_seconds=11)
+    return lambda: local.deliver(claim, after_seconds=11)
 
 
 def drifted_address(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     report = cluster.runs("n1", public_ips=())
-    return lambda: local.hear(report, after_seconds=65)
+    return lambda: local.deliver(report, after_seconds=65)
 
 
 def split_brain(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
-    local.hear(cluster.claims("n2"))
-    local.forget()
+    local.deliver(cluster.claims("n2"))
+    local.clear_records()
     holder_report = cluster.runs("n1", lost=("n2",), next_report_within_ms=1_000)
-    return lambda: local.hear(holder_report)
+    return lambda: local.deliver(holder_report)
 
 
 def failover_requested(cluster: Cluster, local: Local) -> Step:
     local.settle_on_n1(cluster)
-    return lambda: local.order(cluster)
+    return lambda: local.request_failover(cluster)
 
 
 def failover_completed(cluster: Cluster, local: Local) -> Step:
     failover_requested(cluster, local)()
-    local.hear(cluster.claims("n2", lost=()))
+    local.deliver(cluster.claims("n2", lost=()))
     claim = cluster.runs("n2")
-    return lambda: local.hear(claim)
+    return lambda: local.deliver(claim)
 
 
 def n2_keeps_claiming(cluster: Cluster) -> Iterator[TimedReport]:
@@ -200,7 +200,7 @@ def test_later_reports_recover_from_a_crash_after_any_call(
 ) -> None:
     step = scenario.prepare(cluster, local)
     since = aws.journal.now()
-    local.forget()
+    local.clear_records()
     if after < len(scenario.calls):
         local.crashes(after, step)
     else:  # No call follows the last one, so this case checks the run without a crash.
@@ -208,7 +208,7 @@ def test_later_reports_recover_from_a_crash_after_any_call(
         assert tuple(local.calls.made) == scenario.calls
         assert cluster.holder == scenario.holder or cluster.address.request
     for seconds, report in scenario.then(cluster):
-        local.hear(report, after_seconds=seconds)
+        local.deliver(report, after_seconds=seconds)
 
     took_effect = after >= scenario.unless_crashed_before
     address = cluster.address

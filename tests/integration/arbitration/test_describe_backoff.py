@@ -36,7 +36,7 @@ def describe_calls(local: Local) -> list[str]:
 def flood(local: Local, build_report: Callable[[int], NodeReport]) -> None:
     for number in range(FLOOD_SIZE):
         try:
-            local.hear(build_report(number), after_seconds=0.2)
+            local.deliver(build_report(number), after_seconds=0.2)
         except (ReportRejected, Ec2Error):
             continue
 
@@ -61,9 +61,9 @@ def test_report_flood_causes_no_more_ec2_calls_than_one_registration(
     local.settle_on_n1(cluster)
     flood(local, lambda number: FLOODS[kind](cluster, number))
     assert len(describe_calls(local)) <= len(REGISTRATION_CALLS)
-    local.forget()
+    local.clear_records()
     other_cluster = new_cluster()
-    local.hear(other_cluster.claims("n1", lost=()))
+    local.deliver(other_cluster.claims("n1", lost=()))
     assert describe_calls(local) == REGISTRATION_CALLS
     assert (other_cluster.holder, cluster.holder) == ("n1", "n1")
 
@@ -96,8 +96,8 @@ def test_node_that_corrects_its_cluster_id_is_looked_up_after_the_minimum_backof
     remove_nodes(local.arbiter.store, cluster.snapshot, (instance_id,))
     for _ in range(4):
         with pytest.raises(ReportRejected, match="is not tagged"):
-            local.hear(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=30)
-    local.hear(cluster.stands_by("n2"), after_seconds=5)
+            local.deliver(cluster.stands_by("n2", cluster_id="wbe"), after_seconds=30)
+    local.deliver(cluster.stands_by("n2"), after_seconds=5)
     assert instance_id in cluster.snapshot.nodes
 
 
@@ -120,11 +120,11 @@ def test_tag_that_is_added_late_is_found_after_the_backoff(
     instance = cluster.instance("n1")
     ec2.delete_tags(Resources=[instance], Tags=[{"Key": CLUSTER_TAG}])
     with pytest.raises(ReportRejected, match="is not tagged"):
-        local.hear(cluster.claims("n1", lost=()))
+        local.deliver(cluster.claims("n1", lost=()))
     ec2.create_tags(Resources=[instance], Tags=[{"Key": CLUSTER_TAG, "Value": cluster.id}])
     with pytest.raises(ReportRejected, match="is not tagged"):
-        local.hear(cluster.claims("n1", lost=()), after_seconds=4.9)
-    local.hear(cluster.claims("n1", lost=()))
+        local.deliver(cluster.claims("n1", lost=()), after_seconds=4.9)
+    local.deliver(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
 
 
@@ -136,21 +136,21 @@ class TestIncarnation:
         table = cluster.table()
         for incarnation in (local.now_ms // 1000 + 302, 2**53 - 1):
             with pytest.raises(ReportRejected, match="ahead of the arbiter's clock") as rejected:
-                local.hear(cluster.runs("n1", incarnation=incarnation, seq=2**53 - 1))
+                local.deliver(cluster.runs("n1", incarnation=incarnation, seq=2**53 - 1))
             assert rejected.value.reason == "incarnation_ahead"
         assert local.calls.made == []
         assert cluster.table() == table
-        local.hear(cluster.runs("n1"))  # Valid reports of the node are still accepted.
+        local.deliver(cluster.runs("n1"))  # Valid reports of the node are still accepted.
 
     def test_incarnation_slightly_ahead_of_the_clock_is_accepted(
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         incarnation = local.now_ms // 1000 + 299
-        local.hear(cluster.runs("n1", incarnation=incarnation))
+        local.deliver(cluster.runs("n1", incarnation=incarnation))
         assert cluster.snapshot.nodes[cluster.instance("n1")].registered_incarnation == incarnation
 
     def test_rejected_incarnation_is_counted_by_reason(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
-        invocation = cluster.say(cluster.runs("n1", incarnation=2**53 - 1))
+        invocation = cluster.send(cluster.runs("n1", incarnation=2**53 - 1))
         assert ("RejectedReports", "Reason", "incarnation_ahead", 1) in metrics(invocation)

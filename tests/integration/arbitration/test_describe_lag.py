@@ -47,10 +47,10 @@ class TestStaleDescriptions:
         claim = local.n1_dies(cluster)
         since = cluster.aws.journal.now()
         fault = at_ec2("lost_reply")
-        local.hear(claim)
+        local.deliver(claim)
         fault.clear()
-        local.hear(cluster.runs("n1"))
-        local.order(cluster, "n1")
+        local.deliver(cluster.runs("n1"))
+        local.request_failover(cluster, "n1")
         after_the_deadline(local)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
         return since
@@ -59,7 +59,7 @@ class TestStaleDescriptions:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         aws.faults.describe_as_of = self.back_to_n1(cluster, local, at_ec2)
-        local.hear(cluster.runs("n1"))
+        local.deliver(cluster.runs("n1"))
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     @pytest.mark.quick  # it catches a planted bug
@@ -68,14 +68,14 @@ class TestStaleDescriptions:
     ) -> None:
         since = self.back_to_n1(cluster, local, at_ec2)
         fault = at_ec2("refuse")
-        local.hear(cluster.runs("n1"))
+        local.deliver(cluster.runs("n1"))
         fault.clear()
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         after_the_deadline(local)
         aws.faults.describe_as_of = since
-        local.forget()
-        local.hear(cluster.runs("n1"))
-        assert local.told.of("decided")[0] == "R031"
+        local.clear_records()
+        local.deliver(cluster.runs("n1"))
+        assert local.telemetry.of("decided")[0] == "R031"
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
@@ -83,16 +83,16 @@ class TestStaleDescriptions:
     ) -> None:
         local.settle_on_n1(cluster)
         since, claim = aws.journal.now(), local.n1_dies(cluster)
-        local.hear(claim)
+        local.deliver(claim)
         fault = at_ec2("error", code="InvalidNetworkInterfaceID.NotFound")
-        local.hear(cluster.stands_by("n2"))
-        local.hear(cluster.claims("n1", lost=()))
+        local.deliver(cluster.stands_by("n2"))
+        local.deliver(cluster.claims("n1", lost=()))
         fault.clear()
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         after_the_deadline(local)
         aws.faults.describe_as_of = since
-        local.hear(cluster.runs("n1"))
-        assert "R031" in local.told.of("decided")
+        local.deliver(cluster.runs("n1"))
+        assert "R031" in local.telemetry.of("decided")
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_drift_is_checked_twice_before_the_address_is_associated_again(
@@ -109,7 +109,7 @@ class TestStaleDescriptions:
         replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(report, local.now_ms)
         assert len(cluster.moves(since)) == manual_moves
         assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
-        assert local.told.of("count") == [], "No move may be counted, because nothing moved"
+        assert local.telemetry.of("count") == [], "No move may be counted, because nothing moved"
 
     def test_second_drift_check_leaves_time_for_the_association(
         self, cluster: Cluster, local: Local

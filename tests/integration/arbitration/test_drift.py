@@ -18,17 +18,17 @@ class TestR080Drift:
         local.wait(65)
         cluster.world.associate("n2")
         since = aws.journal.now()
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)
-        assert local.told.of("decided") == ["R080", "R080"]
+        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
+        assert local.telemetry.of("decided") == ["R080", "R080"]
         assert (cluster.holder, cluster.address.term) == ("n1", 2)
         assert moved_once_to(cluster, "n1", since)
-        local.hear(cluster.runs("n1"), after_seconds=10)
+        local.deliver(cluster.runs("n1"), after_seconds=10)
         assert cluster.address.term == 2
 
     def test_metadata_lag_after_a_move_is_not_drift(self, cluster: Cluster, local: Local) -> None:
         local.settle_on_n1(cluster)
         delay_seconds = local.arbiter.policy.drift_grace_ms / 1000 - 1
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=delay_seconds)
+        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=delay_seconds)
         assert local.calls.made == ["UpdateItem"]
         assert cluster.address.term == 1
 
@@ -36,7 +36,7 @@ class TestR080Drift:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.runs("n1", public_ips=None), after_seconds=60)
+        local.deliver(cluster.runs("n1", public_ips=None), after_seconds=60)
         assert local.calls.made == ["UpdateItem"]
 
     def test_address_is_not_associated_again_if_ec2_shows_it_on_the_holder(
@@ -44,7 +44,7 @@ class TestR080Drift:
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)
+        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
         assert "DescribeAddresses" in local.calls.made
         assert cluster.moves(since) == []
         assert cluster.address.phase is Phase.SETTLED
@@ -54,9 +54,9 @@ class TestR080Drift:
     ) -> None:
         """EC2 has no conditional association, so an old term's call can overwrite a newer one."""
         local.settle_on_n1(cluster)
-        local.hear(local.n1_dies(cluster))
+        local.deliver(local.n1_dies(cluster))
         assert cluster.world.holder() == "n2"
         cluster.world.associate("n1")  # The call of term 1 takes effect minutes late.
-        local.hear(cluster.runs("n2", public_ips=()), after_seconds=65)
+        local.deliver(cluster.runs("n2", public_ips=()), after_seconds=65)
         assert (cluster.holder, cluster.address.term) == ("n2", 3)
         assert cluster.world.holder() == "n2"

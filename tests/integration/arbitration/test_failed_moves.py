@@ -26,9 +26,9 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     since, throttled = aws.journal.now(), at_ec2("throttle", times=1)
-    local.hear(claim)
+    local.deliver(claim)
     assert throttled.hits == 1
-    assert local.told.of("count") == ["Moves", "MoveTime"]
+    assert local.telemetry.of("count") == ["Moves", "MoveTime"]
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
 
@@ -42,10 +42,10 @@ def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_tim
         "throttle", principal="local", operation="AssociateAddress", retry_after_ms=20_000
     )
     started_at = time.monotonic()
-    local.hear(claim)
+    local.deliver(claim)
     assert time.monotonic() - started_at < 5
-    assert local.told.of("count") == ["MoveFailed"]
-    assert "Move failed; will retry" in str(local.told)
+    assert local.telemetry.of("count") == ["MoveFailed"]
+    assert "Move failed; will retry" in str(local.telemetry)
 
 
 @pytest.mark.long
@@ -55,8 +55,8 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     local.settle_on_n1(cluster)
     claim, since = local.n1_dies(cluster), aws.journal.now()
     aws.faults.set("slow", principal="local", operation="AssociateAddress", seconds=4)
-    local.hear(claim)
-    assert local.told.of("count") == ["Moves", "MoveTime"]
+    local.deliver(claim)
+    assert local.telemetry.of("count") == ["Moves", "MoveTime"]
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -67,8 +67,8 @@ def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respon
     cluster.settle_on_n1()
     aws.faults.set("slow", principal="Arbitration", service="dynamodb", seconds=0.5, times=2)
     aws.faults.set("blackhole", principal="Arbitration", service="ec2", operation="A*")
-    cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
-    invocation = cluster.say(cluster.claims("n2", lost=()))
+    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    invocation = cluster.send(cluster.claims("n2", lost=()))
     assert invocation.error is None
     assert "Move failed; will retry: ReadTimeoutError" in messages(invocation)
     assert [entry["term"] for entry in lines(invocation, "ERROR")] == [2]
@@ -82,7 +82,7 @@ def test_ec2_call_is_skipped_and_logged_if_the_function_would_time_out_first(
     policy = local.arbiter.policy
     local.arbiter.for_invocation(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
-    assert "not enough time for the EC2 call before the function times out" in str(local.told)
+    assert "not enough time for the EC2 call before the function times out" in str(local.telemetry)
     assert cluster.world.holder() == "n1"
 
 
@@ -94,7 +94,7 @@ def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled
     claim = local.n1_dies(cluster)
     at_ec2("refuse", times=1)
     at_ec2("throttle", times=1)
-    local.hear(claim)
+    local.deliver(claim)
     remaining_ms = cluster.address.deadline_ms - local.now_ms
     assert remaining_ms == local.arbiter.policy.move_timeout_ms
 
@@ -105,16 +105,16 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     since, throttled = aws.journal.now(), at_ec2("throttle", times=2)
-    local.hear(claim)
+    local.deliver(claim)
     assert throttled.hits == 2
-    assert local.told.of("count") == ["MoveFailed"]
+    assert local.telemetry.of("count") == ["MoveFailed"]
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
-    local.forget()
-    local.hear(cluster.claims("n2"), after_seconds=1.5)
-    assert local.told.of("kept") == ["R030"]
+    local.clear_records()
+    local.deliver(cluster.claims("n2"), after_seconds=1.5)
+    assert local.telemetry.of("kept") == ["R030"]
     assert changes_of_place(cluster, since) == []
-    local.hear(cluster.claims("n2"), after_seconds=1)
-    assert local.told.of("decided")[0] == "R031"
+    local.deliver(cluster.claims("n2"), after_seconds=1)
+    assert local.telemetry.of("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
     first, second = (entry["message"]["S"] for entry in cluster.history("grant"))
@@ -131,8 +131,8 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     cluster.settle_on_n1()
     since = aws.journal.now()
     fault = at_ec2("error", principal="Arbitration", code="UnauthorizedOperation", status=403)
-    cluster.say(cluster.report("n1", cause="release"))
-    granted = cluster.say(cluster.claims("n2", lost=()))
+    cluster.send(cluster.report("n1", cause="release"))
+    granted = cluster.send(cluster.claims("n2", lost=()))
     assert granted.error is None
     assert rules(granted) == ["R061"]
     (entry,) = lines(granted, "ERROR")
@@ -144,12 +144,12 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     assert cluster.world.holder() == "n1"
 
     fault.clear()
-    waiting = cluster.say(cluster.claims("n2", lost=()))
+    waiting = cluster.send(cluster.claims("n2", lost=()))
     assert rules(waiting) == ["R030"]
     after_the_deadline(local)
     local.now_ms = max(local.now_ms, cluster.address.deadline_ms)
-    local.hear(cluster.claims("n2", lost=()))
-    assert local.told.of("decided")[0] == "R031"
+    local.deliver(cluster.claims("n2", lost=()))
+    assert local.telemetry.of("decided")[0] == "R031"
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -159,14 +159,14 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     since, fault = aws.journal.now(), at_ec2("lost_reply")
-    local.hear(claim)
+    local.deliver(claim)
     assert fault.hits == 2, "The client retries once if a call gets no response"
     assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
     fault.clear()
     after_the_deadline(local)
-    local.forget()
-    local.hear(cluster.claims("n2"))
+    local.clear_records()
+    local.deliver(cluster.claims("n2"))
     assert local.calls.made == ["UpdateItem", "UpdateItem", ASSOCIATE, "UpdateItem"]
     assert cluster.address.phase is Phase.SETTLED
     assert cluster.address.association_id == cluster.moves()[-1].association_id
@@ -182,13 +182,13 @@ def test_two_addresses_move_together_to_separate_private_ips(
         return {resource: ResourceState(state, for_ms) for resource in ("eip", "vip")}
 
     awaiting = ("eip", "vip")
-    local.hear(
+    local.deliver(
         cluster.claims("n1", lost=(), resources=resource_states("starting"), awaiting=awaiting)
     )
-    local.hear(cluster.stands_by("n2", resources=resource_states("stopped")))
+    local.deliver(cluster.stands_by("n2", resources=resource_states("stopped")))
     since = aws.journal.now()
-    local.hear(cluster.report("n1", cause="release", resources=resource_states("stopped")))
-    local.hear(
+    local.deliver(cluster.report("n1", cause="release", resources=resource_states("stopped")))
+    local.deliver(
         cluster.claims("n2", lost=(), resources=resource_states("starting"), awaiting=awaiting)
     )
     n2 = cluster.world.nodes["n2"]

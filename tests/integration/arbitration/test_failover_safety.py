@@ -81,7 +81,7 @@ def n1_is_active(cluster: Cluster, local: Local) -> None:
 
 
 def test_failover_takes_the_ip_from_an_unreachable_node(cluster: Cluster, local: Local) -> None:
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"
 
 
@@ -92,10 +92,10 @@ def test_failover_is_abandoned_if_the_active_node_reports_before_the_commit(
     claim = local.n1_dies(cluster)
 
     def store_report_of_n1() -> None:
-        local.crashes(after=1, what=lambda: local.hear(cluster.runs("n1", lost=("n2",))))
+        local.crashes(after=1, what=lambda: local.deliver(cluster.runs("n1", lost=("n2",))))
 
     with after_next_write(local, store_report_of_n1):
-        local.hear(claim)
+        local.deliver(claim)
     assert cluster.world.holder() == "n1"
 
 
@@ -104,8 +104,8 @@ def test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit(
 ) -> None:
     claim = local.n1_dies(cluster)
     pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
-    with after_next_write(local, lambda: local.operate(pause)):
-        local.hear(claim)
+    with after_next_write(local, lambda: local.call_api(pause)):
+        local.deliver(claim)
     assert cluster.world.holder() == "n1"
 
 
@@ -120,7 +120,7 @@ def test_failover_completes_if_the_response_to_the_commit_is_lost(
         faults.append(switch.set("lost_reply", principal="local", operation="UpdateItem", times=1))
 
     with after_next_write(local, lose_next_response):
-        local.hear(claim)
+        local.deliver(claim)
     assert faults[0].hits == 1
     assert cluster.world.holder() == "n2"
 
@@ -133,9 +133,9 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
     The move starts from an operator's request, because that function has enough time left for the
     call. Only the deadline of the move can prevent it.
     """
-    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
-    local.hear(cluster.stands_by("n1", cause="release"))
-    local.hear(cluster.keeps_claiming("n2", lost=()))
+    local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
+    local.deliver(cluster.stands_by("n1", cause="release"))
+    local.deliver(cluster.keeps_claiming("n2", lost=()))
     stalls = [4.0]
 
     def stall_after_the_grant(**_: Any) -> None:
@@ -143,25 +143,25 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
             local.wait(stalls.pop())
 
     with client_hook(local, "after-call.dynamodb.UpdateItem", stall_after_the_grant):
-        local.operate({"action": "resume", "cluster": cluster.id})
+        local.call_api({"action": "resume", "cluster": cluster.id})
     assert not stalls
     assert cluster.world.holder() == "n1"
 
-    local.hear(cluster.claims("n2", lost=()), after_seconds=10)
+    local.deliver(cluster.claims("n2", lost=()), after_seconds=10)
     assert cluster.world.holder() == "n2"
 
 
 def test_claim_that_arrives_after_a_newer_report_does_not_move_the_ip(
     cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.stands_by("n1", cause="release"))
+    local.deliver(cluster.stands_by("n1", cause="release"))
     older_claim = cluster.claims("n2", lost=())
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n2"))
     with contextlib.suppress(ReportRejected):
-        local.hear(older_claim)
+        local.deliver(older_claim)
     assert cluster.world.holder() == "n1"
 
-    local.hear(cluster.claims("n2", lost=()))
+    local.deliver(cluster.claims("n2", lost=()))
     assert cluster.world.holder() == "n2"
 
 
@@ -170,12 +170,12 @@ def test_claim_that_eventbridge_delayed_does_not_move_the_ip(
 ) -> None:
     """No node has the IP yet, so only the delay of the claim can prevent the grant."""
     cluster = new_cluster()
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.stands_by("n2"))
     sent_at = datetime.now(UTC) - timedelta(seconds=40)
-    cluster.say(cluster.keeps_claiming("n1", lost=()), Time=sent_at)
+    cluster.send(cluster.keeps_claiming("n1", lost=()), Time=sent_at)
     assert cluster.moves() == []
 
-    cluster.say(cluster.keeps_claiming("n1", lost=()))
+    cluster.send(cluster.keeps_claiming("n1", lost=()))
     assert cluster.world.holder() == "n1"
 
 
@@ -183,8 +183,8 @@ def test_status_shows_a_failover_that_a_replica_has_not_received(
     cluster: Cluster, local: Local
 ) -> None:
     with lagging_replica(cluster, local):
-        local.hear(local.n1_dies(cluster))
-        status = local.operate({"action": "status", "cluster": cluster.id})
+        local.deliver(local.n1_dies(cluster))
+        status = local.call_api({"action": "status", "cluster": cluster.id})
     assert cluster.world.holder() == "n2"
     assert status["addresses"][0]["active_node"] == "n2"
 
@@ -194,9 +194,9 @@ def test_history_shows_a_failover_that_a_replica_has_not_received(
 ) -> None:
     request = {"action": "history", "cluster": cluster.id}
     with lagging_replica(cluster, local):
-        before = local.operate(request)["entries"]
-        local.hear(local.n1_dies(cluster))
-        after = local.operate(request)["entries"]
+        before = local.call_api(request)["entries"]
+        local.deliver(local.n1_dies(cluster))
+        after = local.call_api(request)["entries"]
     assert len(after) > len(before)
 
 
@@ -209,12 +209,12 @@ def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
     def nodes_with_the_vote(*, at_ms: int) -> list[str]:
         report = cluster.stands_by("n2", lost=("n1",), ballot=partitioned)
         local.now_ms = last_report_at_ms + at_ms
-        local.hear(replace(report, suspects=(Suspect("n1", at_ms),)), after_seconds=0)
+        local.deliver(replace(report, suspects=(Suspect("n1", at_ms),)), after_seconds=0)
         votes = read_status(cluster.item()).votes
         voters = {instance for instance, vote in votes.items() if vote.state != REFUSED}
         return [node for node in ("n1", "n2") if cluster.instance(node) in voters]
 
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
+    local.deliver(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
     last_report_at_ms = local.now_ms
     for at_ms in (1_000, 29_900):
         assert nodes_with_the_vote(at_ms=at_ms) == ["n1"], at_ms

@@ -154,7 +154,7 @@ def test_server_error_is_not_a_denial(
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", service="ec2", operation="AssociateAddress", code=code, status=503)
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     address = cluster.address
     assert (address.phase, cluster.holder) == (Phase.MOVING, "n2")
     assert address.denied_term != address.term, "EC2 did not deny the call"
@@ -220,13 +220,13 @@ def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
     claim = local.n1_dies(cluster)
     ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first)
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
-    local.hear(claim)
+    local.deliver(claim)
     started_at_ms = local.now_ms
     while (
         cluster.world.holder() != "n2"
         and local.now_ms - started_at_ms < 2 * FORCE_DISASSOCIATE_AFTER_MS
     ):
-        local.hear(cluster.claims("n2", state="started"), after_seconds=3)
+        local.deliver(cluster.claims("n2", state="started"), after_seconds=3)
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1)
 
 
@@ -237,17 +237,17 @@ def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(
     claim, original_arbiter = local.n1_dies(cluster), local.arbiter
     ec2 = OutageProvider(original_arbiter.providers[ELASTIC_IP], "RequestLimitExceeded")
     local.arbiter = replace(original_arbiter, providers={ELASTIC_IP: ec2})
-    local.hear(claim)
+    local.deliver(claim)
     local.wait(FORCE_DISASSOCIATE_AFTER_MS / 1000)
     retry_seconds = original_arbiter.policy.retry_delay_ms / 1000
     # An attempt that was skipped for lack of time is no evidence of an outage.
     for code in ("RequestLimitExceeded", "DeadlineTooNear") * 6:
         ec2.first = code
-        local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
+        local.deliver(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
         assert not ec2.first, "The arbiter must have attempted the move"
     assert (cluster.world.holder(), ec2.taken_off) == ("n1", 0)
     local.arbiter = original_arbiter
-    local.hear(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
+    local.deliver(cluster.claims("n2", state="started"), after_seconds=retry_seconds)
     assert (cluster.world.holder(), cluster.address.throttled) == ("n2", False)
 
 
@@ -261,9 +261,9 @@ def test_forced_disassociation_completes_a_move_whose_response_was_lost(
     local.settle_on_n1(cluster)
     ec2 = LostResponseProvider(local.arbiter.providers[ELASTIC_IP])
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     ec2.loses_answers = False
-    local.hear(
+    local.deliver(
         cluster.claims("n2", state="started"), after_seconds=FORCE_DISASSOCIATE_AFTER_MS // 1000
     )
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1), "This attempt must disassociate"

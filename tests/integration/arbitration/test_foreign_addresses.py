@@ -14,7 +14,7 @@ from eip_contract.report import ReportRejected, ResourceState
 from integration.conftest import NewCluster, moving_routes
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 
 def tag(local: Local, resource: str, key: str, value: str) -> None:
@@ -28,7 +28,9 @@ def allocation_id(cluster: Cluster) -> str:
 def report_start(cluster: Cluster, state: str = "starting", seconds: int = 0) -> str | None:
     """Wait `seconds`, report a pending or failed start on n2, and return the reply's reason."""
     resources = {"eip": ResourceState(state, 1000 * seconds, claim=1)}
-    cluster.local.hear(replace(cluster.claims("n2", lost=()), resources=resources), seconds + 0.1)
+    cluster.local.deliver(
+        replace(cluster.claims("n2", lost=()), resources=resources), seconds + 0.1
+    )
     reply = cluster.address.replies.get(cluster.instance("n2"))
     return reply.reason if reply else None
 
@@ -45,20 +47,20 @@ class TestAddressDiscoveredOnNode:
         self, cluster: Cluster, local: Local
     ) -> None:
         report_start(cluster, seconds=11)
-        local.hear(cluster.runs("n1", for_ms=0))
+        local.deliver(cluster.runs("n1", for_ms=0))
         assert (cluster.holder, len(cluster.moves())) == ("n1", 1)
         assert not cluster.address.discovered_at_ms
 
     def test_address_moves_immediately_if_that_node_is_a_standby_node(
         self, cluster: Cluster, local: Local
     ) -> None:
-        local.hear(cluster.stands_by("n1"))
+        local.deliver(cluster.stands_by("n1"))
         assert cluster.world.holder() == "n2"
 
     def test_address_moves_after_12_seconds_if_that_node_does_not_report(
         self, cluster: Cluster, local: Local
     ) -> None:
-        Watched(local, cluster).look(after_seconds=6)
+        LocalReconciler(local, cluster).run_once(after_seconds=6)
         report_start(cluster, seconds=6)
         assert cluster.world.holder() == "n2"
 
@@ -67,11 +69,11 @@ def test_new_address_that_two_nodes_claim_stays_on_the_node_that_has_it(
     cluster: Cluster, local: Local
 ) -> None:
     cluster.world.associate("n2")
-    local.hear(cluster.stands_by("n1"))
-    local.operate({"action": "pause", "cluster": cluster.id, "minutes": 1})
-    local.hear(cluster.claims("n1", lost=("n2",)))
-    local.hear(cluster.claims("n2"))
-    local.operate({"action": "resume", "cluster": cluster.id})
+    local.deliver(cluster.stands_by("n1"))
+    local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 1})
+    local.deliver(cluster.claims("n1", lost=("n2",)))
+    local.deliver(cluster.claims("n2"))
+    local.call_api({"action": "resume", "cluster": cluster.id})
     assert (cluster.holder, len(cluster.moves())) == ("n2", 1)
 
 
@@ -119,22 +121,22 @@ class TestAttackerWithTagPermissions:
         assert cluster.world.holder() == "n1"
 
     def test_swapping_address_tags_does_not_take_an_address_that_is_in_use(
-        self, watched: Watched, new_cluster: NewCluster
+        self, watched: LocalReconciler, new_cluster: NewCluster
     ) -> None:
         mine, theirs, local = watched.cluster, new_cluster(), watched.local
         theirs.world.associate("n1")
         local.ec2.delete_tags(Resources=[allocation_id(mine)], Tags=[{"Key": TAG_CLUSTER}])
         tag(local, allocation_id(theirs), TAG_CLUSTER, mine.id)
         for _ in range(2):
-            watched.look()
-            local.hear(mine.runs("n1"), after_seconds=20)
+            watched.run_once()
+            local.deliver(mine.runs("n1"), after_seconds=20)
         assert (mine.address.allocation_id, len(theirs.moves())) == (allocation_id(mine), 1)
 
     def test_claim_is_granted_after_the_address_is_disassociated(
         self, blocked_cluster: Cluster, local: Local
     ) -> None:
         local.ec2.disassociate_address(AssociationId=blocked_cluster.address.association_id)
-        Watched(local, blocked_cluster).look()
+        LocalReconciler(local, blocked_cluster).run_once()
         assert report_start(blocked_cluster, "failed") == UNBLOCKED
         report_start(blocked_cluster)
         assert blocked_cluster.world.holder() == "n2"
@@ -144,8 +146,8 @@ class TestAttackerWithTagPermissions:
     ) -> None:
         report_start(blocked_cluster, "failed")
         with pytest.raises(RefusedError, match="outside this cluster; use `force`"):
-            local.order(blocked_cluster)
-        local.order(blocked_cluster, force=True)
+            local.request_failover(blocked_cluster)
+        local.request_failover(blocked_cluster, force=True)
         assert report_start(blocked_cluster, "failed") == UNBLOCKED
         report_start(blocked_cluster)
         assert (blocked_cluster.world.holder(), blocked_cluster.address.is_foreign) == ("n2", False)
@@ -176,20 +178,20 @@ class TestTwoStacks:
         assert (command in str(before), command in str(after)) == (True, False)
         assert before["outcome"] == after["outcome"] == "ok"
 
-    def test_typo_in_the_stack_tag_is_reported_as_a_problem(self, watched: Watched) -> None:
+    def test_typo_in_the_stack_tag_is_reported_as_a_problem(self, watched: LocalReconciler) -> None:
         tag(watched.local, allocation_id(watched.cluster), TAG_STACK, "typo")
-        watched.look()
+        watched.run_once()
         assert "typo" in watched.problems
 
     def test_previous_stack_does_not_change_routes(
         self, new_cluster: NewCluster, routing: Local
     ) -> None:
         cluster = new_cluster(resources=(), overlays={"eip": "10.99.0.10"})
-        routing.hear(cluster.stands_by("n2"))
-        routing.hear(cluster.claims("n1", lost=()))
+        routing.deliver(cluster.stands_by("n2"))
+        routing.deliver(cluster.claims("n1", lost=()))
         for table in cluster.world.leads_to("eip"):
             tag(routing, table, "eip-arbiter:route:10.99.0.10/32", f"{cluster.id} stack=new")
-        routing.hear(cluster.stands_by("n1"))
+        routing.deliver(cluster.stands_by("n1"))
         report_start(cluster)
         assert set(cluster.world.leads_to("eip").values()) == {"n1"}
         moving_routes(cluster.aws, routing, STACK_NAME="new")

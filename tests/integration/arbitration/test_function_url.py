@@ -85,7 +85,7 @@ def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
 def test_duplicate_of_an_eventbridge_report_also_gets_the_state(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     report = cluster.stands_by("n2")
-    cluster.say(report)
+    cluster.send(report)
     before = cluster.table()
     assert send_report(cluster, report) == read_status(cluster.item())
     assert cluster.table() == before
@@ -126,7 +126,7 @@ def test_invalid_report_is_rejected_with_the_reason(cluster: Cluster, body: dict
 
 def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2", incarnation=3, seq=7))
+    cluster.send(cluster.stands_by("n2", incarnation=3, seq=7))
     with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7") as raised:
         call_url(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
     assert raised.value.code is ErrorCode.REPORT_SUPERSEDED

@@ -38,7 +38,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     aws: EmbeddedAws, cluster: Cluster, states: tuple[str, ...]
 ) -> None:
     cluster.settle_on_n1()
-    waiting = cluster.say(cluster.keeps_claiming("n2"))
+    waiting = cluster.send(cluster.keeps_claiming("n2"))
     assert rules(waiting) == ["R999"]
     since = aws.journal.now()
     invocations = change_instance_state(cluster, "n1", *states)
@@ -55,7 +55,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
 def test_state_event_is_retried_after_dynamodb_errors(aws: EmbeddedAws, cluster: Cluster) -> None:
     # EC2 sends the event only once. Without it, n2 would have to wait for the holder to time out.
     cluster.settle_on_n1()
-    cluster.say(cluster.keeps_claiming("n2"))
+    cluster.send(cluster.keeps_claiming("n2"))
     aws.faults.set(
         "error", service="dynamodb", principal="ArbitrationUrgent", operation="GetItem", times=2 * 2
     )
@@ -76,7 +76,7 @@ def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
     event_at_ms = local.now_ms
     local.wait(60 * minutes)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
-    local.hear(cluster.claims("n2"))
+    local.deliver(cluster.claims("n2"))
     assert (cluster.holder, cluster.address.rule) == ("n2", "R060")
 
 
@@ -86,9 +86,9 @@ def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
     local.settle_on_n1(cluster)
     event_at_ms = local.now_ms
     for _ in range(6):
-        local.hear(cluster.runs("n1"), after_seconds=10)
+        local.deliver(cluster.runs("n1"), after_seconds=10)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
-    local.hear(cluster.claims("n2"))
+    local.deliver(cluster.claims("n2"))
     assert cluster.holder == "n1"
 
 
@@ -99,7 +99,7 @@ def test_claim_after_a_state_event_is_granted_immediately(
     since = aws.journal.now()
     change_instance_state(cluster, "n1", "stopping", "stopped")
     assert cluster.moves(since) == [], "The address must not move without a claim"
-    assert rules(cluster.say(cluster.claims("n2"))) == ["R060", "R060"]
+    assert rules(cluster.send(cluster.claims("n2"))) == ["R060", "R060"]
     assert cluster.world.holder() == "n2"
 
 
@@ -119,9 +119,9 @@ def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
 def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopped", local.now_ms)
-    local.hear(cluster.runs("n1", incarnation=2))
-    local.hear(cluster.claims("n2"))
-    assert local.told.of("kept") == ["R999"]
+    local.deliver(cluster.runs("n1", incarnation=2))
+    local.deliver(cluster.claims("n2"))
+    assert local.telemetry.of("kept") == ["R999"]
     assert cluster.world.holder() == "n1"
 
 
@@ -131,7 +131,7 @@ def test_state_event_from_long_before_the_last_report_is_ignored(
     # The event may predate the instance's last start, after which the new agent already reported.
     local.settle_on_n1(cluster)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", local.now_ms - 31_000)
-    local.hear(cluster.claims("n2"))
+    local.deliver(cluster.claims("n2"))
     assert cluster.world.holder() == "n1"
     assert cluster.holder == "n1"
 
@@ -150,11 +150,11 @@ def test_older_state_event_does_not_replace_a_newer_one(cluster: Cluster, local:
 
 def settle_without_n3(cluster: Cluster, local: Local) -> None:
     """Make n1 active and n2 a standby node. Later, n3 replaces one of them under the same name."""
-    local.hear(cluster.claims("n1", lost=()))
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.claims("n1", lost=()))
+    local.deliver(cluster.stands_by("n2"))
     local.wait(0.001)
-    local.hear(cluster.runs("n1", for_ms=0))
-    local.forget()
+    local.deliver(cluster.runs("n1", for_ms=0))
+    local.clear_records()
 
 
 def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
@@ -163,12 +163,12 @@ def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
     cluster = new_cluster(3)
     settle_without_n3(cluster, local)
     local.arbiter.on_instance_state(cluster.instance("n2"), "terminated", local.now_ms)
-    local.hear(replace(cluster.claims("n3"), node_name="n2"))
+    local.deliver(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
-    assert local.told.of("decided") == ["registered", "removed"]
-    local.hear(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
+    assert local.telemetry.of("decided") == ["registered", "removed"]
+    local.deliver(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
     assert cluster.world.holder() == "n3"
-    status = local.operate({"action": "status", "cluster": cluster.id})
+    status = local.call_api({"action": "status", "cluster": cluster.id})
     assert status["addresses"][0]["active_node"] == "n2"
 
 
@@ -178,7 +178,7 @@ def test_terminated_holder_is_not_removed_while_it_has_the_address(
     cluster = new_cluster(3)
     settle_without_n3(cluster, local)
     local.arbiter.on_instance_state(cluster.instance("n1"), "terminated", local.now_ms)
-    local.hear(replace(cluster.stands_by("n3"), node_name="n1"))
+    local.deliver(replace(cluster.stands_by("n3"), node_name="n1"))
     assert cluster.instance("n1") in cluster.snapshot.nodes
-    local.hear(replace(cluster.claims("n3"), node_name="n1"))
+    local.deliver(replace(cluster.claims("n3"), node_name="n1"))
     assert (cluster.world.holder(), cluster.address.rule) == ("n3", "R060")

@@ -13,7 +13,7 @@ from eip_contract.report import ReportRejected
 from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -70,9 +70,9 @@ def ec2(aws: EmbeddedAws) -> Any:
 
 
 @pytest.fixture
-def watched(local: Local, cluster: Cluster) -> Watched:
+def watched(local: Local, cluster: Cluster) -> LocalReconciler:
     local.settle_on_n1(cluster)
-    return Watched(local, cluster)
+    return LocalReconciler(local, cluster)
 
 
 def tag(ec2: Any, resource: str, name: str, value: str) -> None:
@@ -96,41 +96,41 @@ def doctor_problems(local: Local, cluster: Cluster) -> str:
 class TestAddressTags:
     @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
     def test_invalid_index_tag_is_reported_and_leaves_the_address_unchanged(
-        self, ec2: Any, watched: Watched, cluster: Cluster, value: str
+        self, ec2: Any, watched: LocalReconciler, cluster: Cluster, value: str
     ) -> None:
         before = cluster.address
         tag(ec2, allocation_id(cluster), "private-ip-index", value)
         for _ in range(2):
             watched.local.wait(120)
-            watched.calm()
-            watched.look(1)
+            watched.send_heartbeats()
+            watched.run_once(1)
         assert cluster.address == before
         assert f"tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
-        assert [event.detail["kind"] for event in watched.heard.said] == ["tags"], (
+        assert [event.detail["kind"] for event in watched.notifier.records] == ["tags"], (
             "Expected an alert"
         )
         assert "not an integer from 0 to 999999" in doctor_problems(watched.local, cluster)
         tag(ec2, allocation_id(cluster), "private-ip-index", "0")
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         assert watched.problems == ""
 
     def test_require_address_tag_is_stored(
-        self, ec2: Any, watched: Watched, cluster: Cluster
+        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         assert not cluster.address.require_address
         tag(ec2, allocation_id(cluster), "require-address", "true")
-        watched.calm()
-        watched.look()
+        watched.send_heartbeats()
+        watched.run_once()
         assert cluster.address.require_address
 
     def test_invalid_require_address_tag_is_reported_and_keeps_the_stored_value(
-        self, ec2: Any, watched: Watched, cluster: Cluster
+        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         for value in ("true", "ture"):
             tag(ec2, allocation_id(cluster), "require-address", value)
-            watched.calm()
-            watched.look(1)
+            watched.send_heartbeats()
+            watched.run_once(1)
             assert cluster.address.require_address
         assert "eip-arbiter:require-address is 'ture'" in watched.problems
 
@@ -141,23 +141,23 @@ class TestAddressTags:
         with pytest.raises(
             ReportRejected, match="private-ip-index is 'one', which is not an integer"
         ):
-            local.hear(cluster.claims("n1", lost=()))
+            local.deliver(cluster.claims("n1", lost=()))
 
     def test_additional_address_with_an_invalid_tag_is_not_registered(
-        self, ec2: Any, watched: Watched, cluster: Cluster
+        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         other = ec2.allocate_address(Domain="vpc")["AllocationId"]
         tag(ec2, other, "cluster", cluster.id)
         tag(ec2, other, "resource", "vip")
         tag(ec2, other, "private-ip-index", "second")
-        watched.calm()
-        watched.look()
+        watched.send_heartbeats()
+        watched.run_once()
         assert set(cluster.snapshot.addresses) == {"eip"}
         assert "private-ip-index is 'second'" in watched.problems
         assert TAG_CLUSTER not in watched.problems
 
     def test_address_keeps_its_private_ip_if_agents_restart_after_the_index_tag_changes(
-        self, ec2: Any, watched: Watched, cluster: Cluster
+        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         for name in ("n1", "n2"):
             interface = cluster.world.nodes[name].interface_id
@@ -166,8 +166,8 @@ class TestAddressTags:
             )
         tag(ec2, allocation_id(cluster), "private-ip-index", "1")
         for incarnation in (2, 3):
-            watched.local.hear(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
-            watched.local.hear(cluster.stands_by("n2", incarnation=incarnation))
+            watched.local.deliver(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
+            watched.local.deliver(cluster.stands_by("n2", incarnation=incarnation))
         assert cluster.address.private_ip_index == 0
         (description,) = ec2.describe_addresses(AllocationIds=[allocation_id(cluster)])["Addresses"]
         assert description["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
@@ -175,16 +175,16 @@ class TestAddressTags:
 
 class TestNodeTags:
     def test_invalid_interface_tag_is_reported_in_the_log_the_state_and_the_doctor(
-        self, aws: EmbeddedAws, ec2: Any, watched: Watched, cluster: Cluster
+        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         before = node(cluster, "n2")
         tag(ec2, before.instance_id, "interface", "eni-gone")
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         expected = (
             f"'eni-gone', which is not attached to the instance (using {before.interface_id})"
         )
-        assert expected in str(watched.local.told)
+        assert expected in str(watched.local.telemetry)
         assert expected in node(cluster, "n2").tag_errors
         prefix = "n2 has an invalid tag. Tag eip-arbiter:interface is"
         assert f"{prefix} {expected}" in doctor_problems(watched.local, cluster)
@@ -196,7 +196,7 @@ class TestNodeTags:
             "The agent must be able to read the error"
         )
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
-        watched.look(1)
+        watched.run_once(1)
         assert node(cluster, "n2").tag_errors == ""
 
     def test_claimant_without_the_private_ip_is_looked_up_again(
@@ -215,20 +215,20 @@ class TestNodeTags:
 
         assign(n1.interface_id)
         tag(ec2, allocation_id(cluster), "private-ip-index", "1")
-        local.hear(cluster.claims("n1", lost=()))
-        local.hear(cluster.stands_by("n2"))
-        local.hear(cluster.runs("n1", incarnation=2), after_seconds=10)
+        local.deliver(cluster.claims("n1", lost=()))
+        local.deliver(cluster.stands_by("n2"))
+        local.deliver(cluster.runs("n1", incarnation=2), after_seconds=10)
         assert (cluster.holder, cluster.address.private_ip_index) == ("n1", 1)
         # The wait resets the Describe backoff that began when n2 registered.
-        local.hear(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=600)
+        local.deliver(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=600)
         ec2.unassign_private_ip_addresses(
             NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[secondary_ip]
         )
-        local.hear(cluster.claims("n2", lost=()), after_seconds=1)
+        local.deliver(cluster.claims("n2", lost=()), after_seconds=1)
         assert cluster.holder != "n2", "n2 does not have the private IP yet"
         ec2.assign_private_ip_addresses(
             NetworkInterfaceId=n2.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         for _ in range(30):
-            local.hear(cluster.claims("n2", lost=()), after_seconds=0.25)
+            local.deliver(cluster.claims("n2", lost=()), after_seconds=0.25)
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

@@ -15,15 +15,15 @@ from eip_contract.reply import UNVERIFIED
 from eip_contract.report import ResourceState
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 
 @pytest.fixture
 def cluster(new_cluster: Callable[..., Cluster], local: Local) -> Cluster:
     created = new_cluster(nodes=3)
-    local.hear(created.claims("n1", lost=()))
-    local.hear(created.stands_by("n2"))
-    local.hear(created.runs("n1", peers=(created.instance("n2"),)), after_seconds=30)
+    local.deliver(created.claims("n1", lost=()))
+    local.deliver(created.stands_by("n2"))
+    local.deliver(created.runs("n1", peers=(created.instance("n2"),)), after_seconds=30)
     return created
 
 
@@ -32,7 +32,7 @@ def n3_claims(cluster: Cluster, local: Local, seconds: int, **overrides: Any) ->
     for second in range(seconds):
         resources = {"eip": ResourceState("starting", 1000 * second, claim=0)}
         report = cluster.claims("n3", resources=resources, corosync_cluster="drill", **overrides)
-        local.hear(replace(report, node_name="n2"), after_seconds=1)
+        local.deliver(replace(report, node_name="n2"), after_seconds=1)
 
 
 def terminate(cluster: Cluster, local: Local, node: str) -> None:
@@ -44,36 +44,38 @@ def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
     cluster: Cluster, local: Local, n1: str
 ) -> None:
     if n1 == "stops":
-        local.hear(cluster.stands_by("n1"))
+        local.deliver(cluster.stands_by("n1"))
     if n1 == "is terminated":
         terminate(cluster, local, "n1")
     n3_claims(cluster, local, 14)
     assert cluster.address.term == 1
     assert cluster.address.replies[cluster.instance("n3")].reason == UNVERIFIED
     for second in range(5):
-        local.hear(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
+        local.deliver(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n2"
 
 
 def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
     cluster: Cluster, local: Local
 ) -> None:
-    watched = Watched(local, cluster)
+    watched = LocalReconciler(local, cluster)
     for _ in range(3):
         local.wait(120)
-        watched.calm()
+        watched.send_heartbeats()
         n3_claims(cluster, local, 2)
-        watched.look(1)
-    (alert,) = [item.detail for item in watched.heard.said]
+        watched.run_once(1)
+    (alert,) = [item.detail for item in watched.notifier.records]
     assert alert["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
     assert alert["details"].startswith("It is in the Corosync cluster drill")
-    assert alert["message"] in local.operate({"action": "doctor", "cluster": cluster.id})["message"]
+    assert (
+        alert["message"] in local.call_api({"action": "doctor", "cluster": cluster.id})["message"]
+    )
 
 
 def test_unconfirmed_node_gets_the_address_only_after_the_holder_misses_its_deadline(
     cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.runs("n1", next_report_within_ms=10_000))
+    local.deliver(cluster.runs("n1", next_report_within_ms=10_000))
     n3_claims(cluster, local, 10, peers=(cluster.instance("n1"),))
     assert cluster.world.holder() == "n1"
     n3_claims(cluster, local, 14, peers=(cluster.instance("n1"),))
@@ -83,8 +85,8 @@ def test_unconfirmed_node_gets_the_address_only_after_the_holder_misses_its_dead
 def test_replacement_that_only_the_standby_node_has_seen_is_a_member(
     cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.stands_by("n3", corosync_cluster="web"))
-    local.hear(cluster.stands_by("n2", peers=(cluster.instance("n3"),)))
+    local.deliver(cluster.stands_by("n3", corosync_cluster="web"))
+    local.deliver(cluster.stands_by("n2", peers=(cluster.instance("n3"),)))
     assert not cluster.snapshot.membership.unverified
     n3_claims(cluster, local, 5)
     assert cluster.world.holder() == "n3"
@@ -127,18 +129,18 @@ def test_unverified_instance_is_still_refused_after_members_lose_their_tags(
 def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.stands_by("n2"))
-    local.hear(cluster.stands_by("n1"))
+    local.deliver(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
-    plan = local.operate({"action": "plan", "cluster": cluster.id, "node": "n1"})
+    plan = local.call_api({"action": "plan", "cluster": cluster.id, "node": "n1"})
     assert "no member has confirmed that" in str(plan["addresses"][0]["reasons"])
-    local.hear(cluster.claims("n2", lost=()))
+    local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
 
 def test_renamed_member_takes_over(cluster: Cluster, local: Local) -> None:
-    local.hear(cluster.stands_by("n1"))
-    local.hear(replace(cluster.claims("n2", lost=()), node_name="web-2"))
+    local.deliver(cluster.stands_by("n1"))
+    local.deliver(replace(cluster.claims("n2", lost=()), node_name="web-2"))
     assert cluster.world.holder() == "n2"
 
 
@@ -153,7 +155,7 @@ def test_wrong_tag_does_not_take_the_address_from_a_member_that_reports(
     cluster: Cluster, local: Local
 ) -> None:
     tag_for_another_cluster(cluster, local)
-    Watched(local, cluster).look(1)
+    LocalReconciler(local, cluster).run_once(1)
     n3_claims(cluster, local, 2, peers=(cluster.instance("n1"),))
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
@@ -163,12 +165,12 @@ def test_members_that_joined_another_cluster_do_not_block_a_new_node(
 ) -> None:
     other = new_cluster()
     tag_for_another_cluster(cluster, local, other.id)
-    Watched(local, cluster).look(120)
+    LocalReconciler(local, cluster).run_once(120)
     assert cluster.snapshot.membership.members, (
         "A tag alone may be a mistake and must remove no member"
     )
     for node in ("n1", "n2"):
-        local.hear(replace(cluster.stands_by(node), cluster_id=other.id))
+        local.deliver(replace(cluster.stands_by(node), cluster_id=other.id))
     assert not cluster.snapshot.membership.members
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"
@@ -177,7 +179,7 @@ def test_members_that_joined_another_cluster_do_not_block_a_new_node(
 def test_joining_node_without_known_peers_is_not_listed_as_unverified(
     cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.stands_by("n3", corosync_cluster="web"))
+    local.deliver(cluster.stands_by("n3", corosync_cluster="web"))
     assert not cluster.snapshot.membership.unverified
 
 
@@ -185,26 +187,26 @@ def test_forced_failover_request_makes_the_clone_the_only_member(
     cluster: Cluster, local: Local
 ) -> None:
     n3_claims(cluster, local, 1)
-    local.order(cluster, cluster.instance("n3"), force=True)
+    local.request_failover(cluster, cluster.instance("n3"), force=True)
     n3_claims(cluster, local, 2)
     for _ in range(2):
-        local.hear(cluster.runs("n3"), after_seconds=2)
+        local.deliver(cluster.runs("n3"), after_seconds=2)
     for second in range(14):
-        local.hear(cluster.claims("n1", lost=("n3",), for_ms=1000 * second), after_seconds=1)
+        local.deliver(cluster.claims("n1", lost=("n3",), for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n3"
     assert cluster.snapshot.membership.members == (cluster.instance("n3"),)
 
 
 def test_removed_node_does_not_block_a_new_node(cluster: Cluster, local: Local) -> None:
-    local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
+    local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
     terminate(cluster, local, "n1")
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"
 
 
 def test_node_without_pacemaker_is_listed_as_unverified(cluster: Cluster, local: Local) -> None:
-    local.hear(cluster.stands_by("n3"))
-    problems = local.operate({"action": "status", "cluster": cluster.id})["problems"]
+    local.deliver(cluster.stands_by("n3"))
+    problems = local.call_api({"action": "status", "cluster": cluster.id})["problems"]
     assert [item["subject"] for item in problems if item["kind"] == "unverified"] == [
         cluster.instance("n3")
     ]

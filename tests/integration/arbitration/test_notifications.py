@@ -48,7 +48,7 @@ def published_details(bus: list[Event], cluster: Cluster, kind: str = "") -> lis
 @pytest.fixture
 def publishing(aws: EmbeddedAws, local: Local) -> Local:
     """Return the in-process arbiter, configured to publish events."""
-    local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
+    local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     return local
 
 
@@ -57,9 +57,9 @@ def test_move_is_published_once_after_it_settles(
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    cluster.say(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
-    cluster.say(cluster.claims("n2", lost=()))
-    cluster.say(cluster.runs("n2"))
+    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    cluster.send(cluster.claims("n2", lost=()))
+    cluster.send(cluster.runs("n2"))
     (moved,) = published_details(bus, cluster)
     assert (moved["from"]["node"], moved["active_node"]["node"], moved["rule"]) == (
         "n1",
@@ -81,10 +81,10 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
 ) -> None:
     publishing.settle_on_n1(cluster)
     for _ in range(4):
-        publishing.hear(cluster.runs("n1", public_ips=()), after_seconds=20)
+        publishing.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
     assert (cluster.address.rule, cluster.world.holder()) == ("R080", "n1")
     assert published_details(bus, cluster) == []
-    assert "Moves" not in publishing.told.of("count")
+    assert "Moves" not in publishing.telemetry.of("count")
 
 
 def test_move_is_published_even_if_the_ec2_response_was_lost(
@@ -92,9 +92,9 @@ def test_move_is_published_even_if_the_ec2_response_was_lost(
 ) -> None:
     publishing.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
-    publishing.hear(cluster.report("n1", cause="release"))
-    publishing.hear(cluster.claims("n2", lost=()))
-    publishing.hear(cluster.claims("n2", lost=()), after_seconds=11)
+    publishing.deliver(cluster.report("n1", cause="release"))
+    publishing.deliver(cluster.claims("n2", lost=()))
+    publishing.deliver(cluster.claims("n2", lost=()), after_seconds=11)
     (moved,) = published_details(bus, cluster, "Address Moved")
     assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
 
@@ -105,8 +105,8 @@ class TestEventBusUnavailable:
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("throttle", principal="Arbitration", operation="PutEvents")
-        cluster.say(cluster.report("n1", cause="release"))
-        granted = cluster.say(cluster.claims("n2", lost=()))
+        cluster.send(cluster.report("n1", cause="release"))
+        granted = cluster.send(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
         assert cluster.address.phase.value == "settled"
         assert published_details(bus, cluster) == []
@@ -126,21 +126,21 @@ class TestEventBusUnavailable:
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("blackhole", principal="Arbitration", operation="PutEvents")
-        cluster.say(cluster.report("n1", cause="release"))
-        granted = cluster.say(cluster.claims("n2", lost=()))
+        cluster.send(cluster.report("n1", cause="release"))
+        granted = cluster.send(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
     def test_entry_that_eventbridge_rejects_is_counted_as_lost(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
-        local.arbiter = replace(local.arbiter, notifier=local.announcer(aws))
+        local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
         monkeypatch.setattr("eip_arbiter.aws.notifier.SOURCE", "aws.ec2")
-        local.hear(cluster.report("n1", cause="release"))
-        local.hear(cluster.claims("n2", lost=()))
+        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
-        assert "EventsLost" in local.told.of("count")
-        assert "NotAuthorizedForSource" in str(local.told)
+        assert "EventsLost" in local.telemetry.of("count")
+        assert "NotAuthorizedForSource" in str(local.telemetry)
 
 
 def test_simultaneous_moves_are_published_after_both_have_settled(
@@ -152,7 +152,7 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
         "awaiting": ("eip", "vip"),
     }
     since = aws.journal.now()
-    publishing.hear(cluster.claims("n1", lost=(), **overrides))
+    publishing.deliver(cluster.claims("n1", lost=(), **overrides))
     operations = [call.operation for call in cluster.calls(since, "local")]
     assert operations.count("AssociateAddress") == 2
     assert operations[-4:] == ["PutEvents", "Publish"] * 2

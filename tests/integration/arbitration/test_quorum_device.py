@@ -21,7 +21,7 @@ def test_state_has_no_vote_attributes_without_a_quorum_device(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     item = cluster.item()
     assert cluster.holder == "n2"
     assert VOTES not in item
@@ -30,27 +30,27 @@ def test_state_has_no_vote_attributes_without_a_quorum_device(
 
 def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: Local) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED))
+    local.deliver(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED))
     with pytest.raises(RefusedError, match="n1 has the quorum device's vote"):
-        local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n1"})
+        local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n1"})
 
 
 def test_forced_failover_request_takes_a_kept_vote_from_an_unreachable_node(
     cluster: Cluster, local: Local
 ) -> None:
     def request_vote_for_n2() -> None:
-        local.hear(cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED))
+        local.deliver(cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED))
 
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED._replace(keeps_vote=True)))
+    local.deliver(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED._replace(keeps_vote=True)))
     local.wait(600)
     request_vote_for_n2()
     assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (LENT, REFUSED)
     with pytest.raises(
         RefusedError, match="n2 cannot reach n1, which has the quorum device's vote"
     ):
-        local.order(cluster, wait_seconds=0)
-    assert local.order(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
+        local.request_failover(cluster, wait_seconds=0)
+    assert local.request_failover(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
     assert vote_state(cluster, "n2") == KEPT
-    entries = local.operate({"action": "history", "cluster": cluster.id})["entries"]
+    entries = local.call_api({"action": "history", "cluster": cluster.id})["entries"]
     assert entries[0]["message"] == "n2 gets the quorum device's vote: an operator requested it"

@@ -15,7 +15,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import ELASTIC_IP, ClusterState, Phase
 from eip_arbiter.ports import Committed
 from support.cluster_driver import Cluster
-from support.fake_telemetry import Told
+from support.fake_telemetry import FakeTelemetry
 from support.invocations import rules
 from support.local_arbiter import Local
 
@@ -39,9 +39,9 @@ class BarrierStore:
 
 def run_concurrently(
     local: Local, method: str, tasks: list[Callable[[Arbiter], object]]
-) -> list[Told]:
+) -> list[FakeTelemetry]:
     """Run the tasks concurrently, each with its own arbiter, and return the telemetry of each."""
-    barrier, telemetries = threading.Barrier(len(tasks)), [Told() for _ in tasks]
+    barrier, telemetries = threading.Barrier(len(tasks)), [FakeTelemetry() for _ in tasks]
     store = BarrierStore(local.arbiter.store, method, barrier)
     threads = [
         threading.Thread(
@@ -56,7 +56,7 @@ def run_concurrently(
     return telemetries
 
 
-def assert_one_grant(cluster: Cluster, telemetries: list[Told], since: float) -> None:
+def assert_one_grant(cluster: Cluster, telemetries: list[FakeTelemetry], since: float) -> None:
     """Assert that one arbiter granted and made one EC2 call, and that the others logged a loss."""
     winners = [telemetry for telemetry in telemetries if telemetry.of("count")]
     assert [telemetry.of("count") for telemetry in winners] == [["Moves", "MoveTime"]]
@@ -95,7 +95,7 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     local.settle_on_n1(cluster)
     nodes = [f"n{number}" for number in range(2, 2 + claimants)]
     for node in nodes:
-        local.hear(cluster.claims(node), after_seconds=0.01)
+        local.deliver(cluster.claims(node), after_seconds=0.01)
     local.wait(local.arbiter.policy.challenge_timeout_ms / 1000)
     since = aws.journal.now()
 
@@ -113,7 +113,7 @@ def test_unfinished_move_is_resumed_by_only_one_arbiter(
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
-    local.crashes(after=2, what=lambda: local.hear(claim))
+    local.crashes(after=2, what=lambda: local.deliver(claim))
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     state = record_report(local, cluster.claims("n2"))
     since = aws.journal.now()
@@ -133,7 +133,7 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
     aws: EmbeddedAws, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1", cause="release"))
     since = aws.journal.now()
     events = [cluster.put(cluster.claims("n2", lost=())) for _ in range(4)]
     invocations = [cluster.invocations.of_event(event)[0] for event in events]
@@ -152,8 +152,8 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
     record_report(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
-    assert local.told.of("kept") == ["R070"]
-    assert SUPERSEDED in str(local.told)
+    assert local.telemetry.of("kept") == ["R070"]
+    assert SUPERSEDED in str(local.telemetry)
     assert cluster.moves(since) == []
     assert (cluster.holder, cluster.address.term) == ("n1", 1)
 
@@ -166,7 +166,7 @@ def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
     record_report(local, cluster.stands_by("n2"))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
-    assert SUPERSEDED in str(local.told)
+    assert SUPERSEDED in str(local.telemetry)
     assert cluster.moves(since) == []
 
 
@@ -231,7 +231,7 @@ class TestRequestBetweenGrantAndConfirmation:
 
         def run_command() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
-            responses.append(local.operate(request))
+            responses.append(local.call_api(request))
 
         interceptor = Meanwhile(local, run_command)
         arbiter = replace(local.arbiter, providers={ELASTIC_IP: interceptor})
@@ -249,14 +249,14 @@ class TestRequestBetweenGrantAndConfirmation:
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
         assert address.request is not None
         assert address.request.target == cluster.instance("n2")
-        local.hear(cluster.runs("n2"))
+        local.deliver(cluster.runs("n2"))
         assert cluster.address.request is None
 
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
         self, cluster: Cluster, local: Local
     ) -> None:
         assert self.fail_over_with_command(local, cluster, "move-ip", "n1")["outcome"] == "moved"
-        assert "Move superseded" in str(local.told)
+        assert "Move superseded" in str(local.telemetry)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
@@ -274,14 +274,14 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
     def retag_n2() -> None:
         tag = [{"Key": CLUSTER_TAG, "Value": "another"}]
         aws.client("ec2", "looks").create_tags(Resources=[cluster.instance("n2")], Tags=tag)
-        local.hear(cluster.claims("n2", incarnation=2))
+        local.deliver(cluster.claims("n2", incarnation=2))
         holders.append(cluster.holder)
 
     provider = Meanwhile(local, retag_n2, slow=True)
     replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
-    local.hear(cluster.claims("n2", incarnation=3), after_seconds=60)
+    local.deliver(cluster.claims("n2", incarnation=3), after_seconds=60)
     assert cluster.address.holder is None
     assert cluster.instance("n2") not in cluster.snapshot.nodes
 
@@ -302,7 +302,7 @@ class TestLateCallAfterNewerMove:
 
         def move_back() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000)
-            assert local.operate(request)["outcome"] == "moved"
+            assert local.call_api(request)["outcome"] == "moved"
             then()
 
         slow = Meanwhile(local, move_back, slow=True)
@@ -313,7 +313,7 @@ class TestLateCallAfterNewerMove:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         since = aws.journal.now()
-        self.fail_over_with_late_call(local, cluster, then=local.forget)
+        self.fail_over_with_late_call(local, cluster, then=local.clear_records)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
@@ -334,11 +334,11 @@ class TestLateCallAfterNewerMove:
             aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
 
         self.fail_over_with_late_call(local, cluster, then=break_address_lookup)
-        assert "Address lookup failed" in str(local.told)
+        assert "Address lookup failed" in str(local.telemetry)
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
         aws.faults.clear()
-        local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)  # Ends the request.
-        local.hear(cluster.runs("n1", public_ips=()))
+        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)  # Ends the request.
+        local.deliver(cluster.runs("n1", public_ips=()))
         assert cluster.world.holder() == "n1", "The holder's report must restore the address"
 
 

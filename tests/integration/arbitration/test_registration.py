@@ -42,14 +42,14 @@ def test_agent_restart_refreshes_the_node_from_ec2(
     instance = cluster.instance("n2")
     tag(aws, instance, "eip-arbiter:nofailover", "true")
     tag(aws, instance, "eip-arbiter:priority", "7")
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n2"))
     assert not cluster.snapshot.nodes[instance].nofailover
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     node = cluster.snapshot.nodes[instance]
     assert (node.nofailover, node.priority, node.registered_incarnation) == (True, 7, 2)
     assert node.report is not None
-    local.forget()
-    local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=600)
+    local.clear_records()
+    local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=600)
     assert local.calls.made == ["UpdateItem"], "EC2 is queried only once for each agent start"
 
 
@@ -62,7 +62,7 @@ def test_agent_restart_adds_a_newly_tagged_address(
     tag(aws, allocation, CLUSTER_TAG, cluster.id)
     tag(aws, allocation, "eip-arbiter:resource", "vip")
     tag(aws, allocation, "eip-arbiter:private-ip-index", "1")
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     assert set(cluster.snapshot.addresses) == {"eip", "vip"}
     assert cluster.holder == "n1"
 
@@ -86,9 +86,9 @@ class TestNodeWithItsOwnElasticIp:
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
-        local.hear(cluster.stands_by("n2", incarnation=2))
-        assert f"details=n2 would lose its own Elastic IP {own}" in str(local.told)
-        status = local.operate({"action": "status", "cluster": cluster.id})
+        local.deliver(cluster.stands_by("n2", incarnation=2))
+        assert f"details=n2 would lose its own Elastic IP {own}" in str(local.telemetry)
+        status = local.call_api({"action": "status", "cluster": cluster.id})
         assert [node["displaced_elastic_ips"] for node in status["nodes"]] == [[], [own]]
         item = aws.client("dynamodb", "looks").get_item(
             TableName=cluster.table_name,
@@ -106,13 +106,13 @@ class TestNodeWithItsOwnElasticIp:
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
-        local.hear(cluster.stands_by("n2", incarnation=2))
-        local.hear(cluster.stands_by("n1"))
+        local.deliver(cluster.stands_by("n2", incarnation=2))
+        local.deliver(cluster.stands_by("n1"))
         for action in ("move-ip", "failover"):
             request = {"action": action, "cluster": cluster.id, "target": "n2", "dry_run": True}
             with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; use `force`"):
-                local.operate(request)
-            assert local.operate({**request, "force": True})["outcome"] == "would-move"
+                local.call_api(request)
+            assert local.call_api({**request, "force": True})["outcome"] == "would-move"
 
     def test_is_a_valid_target_when_the_ip_is_on_another_private_ip(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
@@ -125,18 +125,18 @@ class TestNodeWithItsOwnElasticIp:
         )
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster, secondary_ip)
-        local.hear(cluster.stands_by("n2", incarnation=2))
+        local.deliver(cluster.stands_by("n2", incarnation=2))
         after = cluster.snapshot.nodes[cluster.instance("n2")]
         assert after.own_elastic_ips == {secondary_ip: own}
         assert after.displaced_elastic_ip(0) is None
-        assert local.order(cluster)["outcome"] == "accepted"
+        assert local.request_failover(cluster)["outcome"] == "accepted"
 
     def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         ec2 = aws.client("ec2", "looks")
         local.settle_on_n1(cluster)
-        local.hear(cluster.runs("n1", incarnation=2))
+        local.deliver(cluster.runs("n1", incarnation=2))
         assert all(not node.own_elastic_ips for node in cluster.snapshot.nodes.values())
         image = "ami-12c6146b"
         (subnet, *_) = ec2.describe_subnets(
@@ -167,14 +167,14 @@ def test_agent_restart_does_not_replace_a_granted_elastic_ip(
     local.settle_on_n1(cluster)
     before = cluster.address
     retag_to_new_elastic_ip(aws, cluster)
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     assert cluster.snapshot.addresses == {"eip": before}
 
 
 def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
-    local.hear(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
+    local.deliver(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
     old_ip, new_ip = cluster.public_ip, retag_to_new_elastic_ip(aws, cluster)
     store = local.arbiter.store
 
@@ -188,13 +188,13 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
             return store.write(before, after, *rest)
 
     arbiter, local.arbiter = local.arbiter, replace(local.arbiter, store=ConflictingStore())
-    local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=10)
+    local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=10)
     local.arbiter = arbiter
     assert cluster.address.ip == old_ip
-    assert "is tagged for this cluster" not in str(local.told)
-    local.hear(cluster.stands_by("n2", incarnation=3), after_seconds=10)
+    assert "is tagged for this cluster" not in str(local.telemetry)
+    local.deliver(cluster.stands_by("n2", incarnation=3), after_seconds=10)
     assert cluster.address.ip == new_ip
-    assert "is tagged for this cluster" in str(local.told)
+    assert "is tagged for this cluster" in str(local.telemetry)
 
 
 def untag(aws: EmbeddedAws, resource: str) -> None:
@@ -207,12 +207,12 @@ def test_untagged_node_is_removed_when_its_agent_restarts(
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
     untag(aws, instance)
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     expected = f"n2 ({instance}) lost its tag and was removed from {cluster.id}"
-    assert expected in str(local.told)
+    assert expected in str(local.telemetry)
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1")}
     with pytest.raises(ReportRejected, match="is not tagged"):
-        local.hear(cluster.claims("n2", incarnation=2))
+        local.deliver(cluster.claims("n2", incarnation=2))
     assert cluster.holder == "n1"
 
 
@@ -221,8 +221,8 @@ def test_untagged_holder_keeps_its_address(
 ) -> None:
     local.settle_on_n1(cluster)
     untag(aws, cluster.instance("n1"))
-    local.hear(cluster.runs("n1", incarnation=2))
-    local.hear(cluster.claims("n2", lost=()))
+    local.deliver(cluster.runs("n1", incarnation=2))
+    local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.holder, cluster.world.holder(), cluster.address.term) == ("n1", "n1", 1)
 
 
@@ -232,10 +232,10 @@ def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one
     local.settle_on_n1(cluster)
     other, instance = new_cluster(), cluster.instance("n2")
     tag(aws, instance, CLUSTER_TAG, other.id)
-    local.hear(cluster.stands_by("n2", incarnation=2, cluster_id=other.id))
+    local.deliver(cluster.stands_by("n2", incarnation=2, cluster_id=other.id))
     assert instance in other.snapshot.nodes
     assert instance not in cluster.snapshot.nodes
-    assert f"n2 ({instance}) is tagged eip-arbiter:cluster={other.id}" in str(local.told)
+    assert f"n2 ({instance}) is tagged eip-arbiter:cluster={other.id}" in str(local.telemetry)
 
 
 def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
@@ -244,7 +244,7 @@ def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
     local.settle_on_n1(cluster)
     other = new_cluster()
     with pytest.raises(ReportRejected, match="is not tagged"):
-        local.hear(cluster.stands_by("n2", cluster_id=other.id))
+        local.deliver(cluster.stands_by("n2", cluster_id=other.id))
     assert cluster.instance("n2") in cluster.snapshot.nodes
 
 
@@ -255,12 +255,12 @@ def test_registration_is_kept_when_describe_instances_fails(
     local.settle_on_n1(cluster)
     before = cluster.snapshot.nodes[cluster.instance("n2")]
     fault = aws.faults.set(mode, principal="local", operation="DescribeInstances")
-    local.hear(cluster.stands_by("n2", incarnation=2))
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     after = cluster.snapshot.nodes[before.instance_id]
     assert replace(after, report=None) == replace(before, report=None)
-    assert f"keeping its registration cluster={cluster.id} node=n2" in str(local.told)
+    assert f"keeping its registration cluster={cluster.id} node=n2" in str(local.telemetry)
     fault.clear()
-    local.hear(cluster.stands_by("n2", incarnation=2), after_seconds=5)
+    local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=5)
     assert cluster.snapshot.nodes[before.instance_id].registered_incarnation == 2
 
 
@@ -332,15 +332,15 @@ def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
 ) -> None:
     local.settle_on_n1(cluster)
     refused = aws.faults.set("error", principal="local", operation="AssociateAddress", status=500)
-    local.hear(cluster.stands_by("n1", cause="release", for_ms=0))
-    local.hear(cluster.claims("n2", lost=()))
+    local.deliver(cluster.stands_by("n1", cause="release", for_ms=0))
+    local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
     refused.clear()
-    local.hear(cluster.stands_by("n2", cause="release", for_ms=0), after_seconds=1)
-    local.hear(cluster.claims("n1", lost=()), after_seconds=1)
+    local.deliver(cluster.stands_by("n2", cause="release", for_ms=0), after_seconds=1)
+    local.deliver(cluster.claims("n1", lost=()), after_seconds=1)
     assert cluster.holder == "n2", "the move in progress has not reached its deadline"
-    local.forget()
-    local.hear(cluster.claims("n1", lost=()), after_seconds=10)
+    local.clear_records()
+    local.deliver(cluster.claims("n1", lost=()), after_seconds=10)
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
     assert local.calls.made.count("AssociateAddress") <= 1
 
@@ -354,9 +354,9 @@ def test_wrongly_tagged_second_address_does_not_block_node_registration(
     second = ec2.allocate_address(Domain="vpc")["AllocationId"]
     tag(aws, second, CLUSTER_TAG, cluster.id)  # Without a resource tag, its resource is also `eip`.
     cluster.world.replace("n2")
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n2"))
     assert cluster.instance("n2") in cluster.snapshot.nodes
-    assert "have the same eip-arbiter:resource" in str(local.told)
-    local.hear(local.n1_dies(cluster))
+    assert "have the same eip-arbiter:resource" in str(local.telemetry)
+    local.deliver(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"
     ec2.release_address(AllocationId=second)

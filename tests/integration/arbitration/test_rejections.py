@@ -131,10 +131,10 @@ def test_old_report_is_rejected_as_stale_even_if_it_is_a_claim(
     cluster: Cluster, old: tuple[int, int]
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2", incarnation=2, seq=77))
+    cluster.send(cluster.stands_by("n2", incarnation=2, seq=77))
     with NoChangeGuard(cluster):
         late = cluster.claims("n2", incarnation=old[0], seq=old[1])
-        details = assert_rejected(cluster.say(late), "stale")
+        details = assert_rejected(cluster.send(late), "stale")
     assert (
         details
         == f"report {old[0]}.{old[1]} of n2 is not newer than 2.77, which was already received"
@@ -145,9 +145,9 @@ def test_slightly_reordered_report_is_counted_as_a_duplicate_without_a_warning(
     cluster: Cluster,
 ) -> None:
     cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n2", seq=77))
+    cluster.send(cluster.stands_by("n2", seq=77))
     with NoChangeGuard(cluster):
-        invocation = cluster.say(cluster.claims("n2", seq=76))
+        invocation = cluster.send(cluster.claims("n2", seq=76))
     assert [entry["level"] for entry in lines(invocation)] == ["INFO"]
     assert metrics(invocation) == [("RejectedReports", "Reason", "duplicate", 1)]
 
@@ -168,7 +168,7 @@ def test_report_for_a_cluster_without_addresses_is_rejected(
     new_cluster: Callable[..., Cluster],
 ) -> None:
     other_cluster = new_cluster(resources=())
-    details = assert_rejected(other_cluster.say(other_cluster.claims("n1")), "unknown_cluster")
+    details = assert_rejected(other_cluster.send(other_cluster.claims("n1")), "unknown_cluster")
     assert f"no address is tagged eip-arbiter:cluster={other_cluster.id}" in details
 
 
@@ -183,7 +183,7 @@ def test_report_is_rejected_when_two_addresses_have_conflicting_tags(
     first, second = other_cluster.world.addresses.values()
     ec2 = other_cluster.aws.client("ec2", "looks")
     ec2.create_tags(Resources=[second.allocation_id], Tags=[{"Key": tag, "Value": value}])
-    details = assert_rejected(other_cluster.say(other_cluster.claims("n1")), "ambiguous_address")
+    details = assert_rejected(other_cluster.send(other_cluster.claims("n1")), "ambiguous_address")
     both = " and ".join(sorted([first.public_ip, second.public_ip]))
     assert details == f"{both} of cluster {other_cluster.id} have the same {tag}"
 
@@ -195,7 +195,7 @@ def test_report_from_an_untagged_instance_is_rejected(
     other_cluster = new_cluster()
     ec2 = shared_cluster.aws.client("ec2", "looks")
     ec2.delete_tags(Resources=[other_cluster.instance("n1")], Tags=[{"Key": CLUSTER_TAG}])
-    assert_rejected(other_cluster.say(other_cluster.claims("n1")), "not_tagged")
+    assert_rejected(other_cluster.send(other_cluster.claims("n1")), "not_tagged")
 
 
 @pytest.mark.usefixtures("no_changes")
@@ -204,7 +204,7 @@ def test_report_from_an_instance_of_another_cluster_is_rejected(
 ) -> None:
     other_cluster = new_cluster()
     claim = replace(other_cluster.claims("n1", lost=("n2",)), cluster_id=shared_cluster.id)
-    details = assert_rejected(other_cluster.say(claim), "not_tagged")
+    details = assert_rejected(other_cluster.send(claim), "not_tagged")
     assert (
         details
         == f"{other_cluster.instance('n1')} is not tagged eip-arbiter:cluster={shared_cluster.id}"
@@ -255,8 +255,8 @@ def test_control_characters_in_a_node_name_do_not_reach_the_log(shared_cluster: 
 
 def test_valid_report_is_accepted_right_after_a_rejected_one(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.say(replace(cluster.claims("n2"), cluster_id="other"))
-    invocation = cluster.say(cluster.stands_by("n2"))
+    cluster.send(replace(cluster.claims("n2"), cluster_id="other"))
+    invocation = cluster.send(cluster.stands_by("n2"))
     assert (invocation.error, invocation.cold, lines(invocation)) == (None, False, [])
     report = cluster.snapshot.nodes[cluster.instance("n2")].report
     assert report is not None

@@ -81,23 +81,23 @@ def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
         with contextlib.suppress(ReportRejected):  # Reordered reports are rejected.
             local.arbiter.on_report(report, started_ms + int(sent_at * 1000))
     while cluster.holder != "n2" and local.now_ms < started_ms + 90_000:
-        local.hear(cluster.claims("n2"), after_seconds=1)
-    local.hear(cluster.runs("n2", lost=("n1",)), after_seconds=10)
+        local.deliver(cluster.claims("n2"), after_seconds=1)
+    local.deliver(cluster.runs("n2", lost=("n1",)), after_seconds=10)
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert [move.to_instance for move in cluster.moves(since)] == [cluster.instance("n2")]
 
 
 def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) -> None:
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.stands_by("n2"))
     accepted_at = datetime.now(UTC) - timedelta(seconds=40)
-    delayed = cluster.say(cluster.claims("n1", lost=()), Time=accepted_at)
+    delayed = cluster.send(cluster.claims("n1", lost=()), Time=accepted_at)
     assert delayed.error is None
     assert cluster.address.holder is None
     report = cluster.snapshot.nodes[cluster.instance("n1")].report
     assert report is not None
     assert 38_000 < report.delay_ms < 60_000
-    cluster.say(cluster.claims("n1", lost=()))
+    cluster.send(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
 
 
@@ -118,8 +118,8 @@ def test_address_moves_once_when_eventbridge_duplicates_and_reorders_reports(
     assert [invocation.error for invocation in invocations] == [None] * deliveries
     # With this seed, reports are duplicated and reordered, so some arrive too late to be applied.
     assert any(entry.get("reason") == "duplicate" for each in invocations for entry in lines(each))
-    cluster.say(cluster.claims("n2", lost=()))
-    cluster.say(cluster.runs("n2"))
+    cluster.send(cluster.claims("n2", lost=()))
+    cluster.send(cluster.runs("n2"))
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
     assert [move.to_instance for move in cluster.moves(since)] == [cluster.instance("n2")]
     assert cluster.granted_terms() == [1, 2]

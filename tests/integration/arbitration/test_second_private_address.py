@@ -10,7 +10,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import PRIVATE_IP_INDEX_TAG
@@ -28,9 +28,9 @@ def second_ip_cluster(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Clust
         Resources=[cluster.world.addresses["eip"].allocation_id],
         Tags=[{"Key": PRIVATE_IP_INDEX_TAG, "Value": "1"}],
     )
-    local.hear(cluster.claims("n1", lost=()))
-    local.hear(cluster.stands_by("n2"))
-    local.hear(cluster.runs("n1", for_ms=0))
+    local.deliver(cluster.claims("n1", lost=()))
+    local.deliver(cluster.stands_by("n2"))
+    local.deliver(cluster.runs("n1", for_ms=0))
     return cluster
 
 
@@ -52,22 +52,22 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
         AllowReassociation=True,
     )
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0]
-    watched = Watched(local, second_ip_cluster)
-    watched.calm()
-    watched.look(1)
+    watched = LocalReconciler(local, second_ip_cluster)
+    watched.send_heartbeats()
+    watched.run_once(1)
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
         "EC2's data may be stale"
     )
-    watched.look()
+    watched.run_once()
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
     assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 1)
     assert second_ip_cluster.history("update")[0]["message"]["S"] == (
         f"R031: {second_ip_cluster.public_ip} is being moved back to n1: "
         f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
-    local.operate({"action": "pause", "cluster": second_ip_cluster.id, "minutes": 60})
+    local.call_api({"action": "pause", "cluster": second_ip_cluster.id, "minutes": 60})
     second_ip_cluster.world.associate("n1")
-    watched.look()
+    watched.run_once()
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
         "no repair during a pause"
     )
@@ -83,7 +83,7 @@ def missing_ip_cluster(aws: EmbeddedAws, second_ip_cluster: Cluster, local: Loca
     local.arbiter = replace(
         local.arbiter, describe_backoff=DescribeBackoff()
     )  # Reset the backoff, because n2 was described a moment ago.
-    local.hear(second_ip_cluster.stands_by("n2", incarnation=2))
+    local.deliver(second_ip_cluster.stands_by("n2", incarnation=2))
     return second_ip_cluster
 
 
@@ -93,9 +93,9 @@ MISSING_IP_MESSAGE = "has no private address number 1"
 def test_forced_move_is_refused_when_the_target_lacks_the_private_ip(
     missing_ip_cluster: Cluster, local: Local
 ) -> None:
-    local.hear(missing_ip_cluster.stands_by("n1"))
+    local.deliver(missing_ip_cluster.stands_by("n1"))
     with pytest.raises(RefusedError, match=MISSING_IP_MESSAGE):
-        local.operate(
+        local.call_api(
             {"action": "move-ip", "cluster": missing_ip_cluster.id, "target": "n2", "force": True}
         )
 
@@ -111,5 +111,5 @@ def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
         "target": "n2",
     }
     with pytest.raises(RefusedError, match=f"n2 {MISSING_IP_MESSAGE}; use `force`"):
-        local.operate(request)
-    assert local.operate({**request, "force": True})["outcome"] == "accepted"
+        local.call_api(request)
+    assert local.call_api({**request, "force": True})["outcome"] == "accepted"

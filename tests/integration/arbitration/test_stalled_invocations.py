@@ -26,8 +26,8 @@ def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
     arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
     replace(arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
-    assert local.told.of("count") == ["MoveFailed"]
-    assert "DeadlineTooNear" in str(local.told)
+    assert local.telemetry.of("count") == ["MoveFailed"]
+    assert "DeadlineTooNear" in str(local.telemetry)
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
     retry_at_ms = local.now_ms + policy.retry_delay_ms
     assert cluster.address.deadline_ms == retry_at_ms, "no EC2 call is in flight"
@@ -82,8 +82,8 @@ def test_repair_is_resumed_after_two_seconds_when_only_a_read_from_ec2_failed(
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     fault = aws.faults.set("error", principal="local", operation="DescribeAddresses")
-    local.hear(cluster.runs("n1", public_ips=()), after_seconds=65)
+    local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
     fault.clear()
-    local.hear(cluster.runs("n1", public_ips=()), after_seconds=2)
+    local.deliver(cluster.runs("n1", public_ips=()), after_seconds=2)
     assert cluster.world.holder() == "n1"

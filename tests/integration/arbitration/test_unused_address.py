@@ -15,7 +15,7 @@ def test_unused_address_stays_for_a_day_and_moves_on_the_next_claim(
 ) -> None:
     local.settle_on_n1(cluster)
     before, since = cluster.address, aws.journal.now()
-    local.hear(cluster.stands_by("n1", for_ms=1000 * DAY_SECONDS), after_seconds=DAY_SECONDS)
+    local.deliver(cluster.stands_by("n1", for_ms=1000 * DAY_SECONDS), after_seconds=DAY_SECONDS)
     assert (cluster.address, cluster.moves(since)) == (before, [])
-    local.hear(cluster.claims("n2", lost=()), after_seconds=1)
+    local.deliver(cluster.claims("n2", lost=()), after_seconds=1)
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

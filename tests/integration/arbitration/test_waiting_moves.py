@@ -13,7 +13,7 @@ from eip_arbiter.health.models import CheckResult
 from integration.arbitration.test_races import Meanwhile, long_running
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 from support.moves import ASSOCIATE, after_the_deadline
 
 from lab.embedded.faults import Fault
@@ -25,10 +25,10 @@ def unfinished(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> 
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
     throttling = at_ec2("throttle")
-    local.hear(claim)
+    local.deliver(claim)
     throttling.clear()
     after_the_deadline(local)
-    local.forget()
+    local.clear_records()
     return cluster
 
 
@@ -36,23 +36,23 @@ def unfinished(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> 
 def test_move_waits_while_the_target_does_not_run_the_service(
     unfinished: Cluster, local: Local, state: str
 ) -> None:
-    local.hear(unfinished.stands_by("n2", state=state))
+    local.deliver(unfinished.stands_by("n2", state=state))
     assert ASSOCIATE not in local.calls.made
-    assert local.told.of("count") == [], "no failed move is counted"
+    assert local.telemetry.of("count") == [], "no failed move is counted"
 
 
 def test_move_resumes_when_the_previous_node_reports_stopped(
     unfinished: Cluster, local: Local
 ) -> None:
-    local.hear(unfinished.stands_by("n2"))
-    local.hear(unfinished.stands_by("n1"))
+    local.deliver(unfinished.stands_by("n2"))
+    local.deliver(unfinished.stands_by("n1"))
     assert unfinished.world.holder() == "n2"
 
 
 def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
     unfinished: Cluster, local: Local
 ) -> None:
-    local.hear(unfinished.stands_by("n2"))
+    local.deliver(unfinished.stands_by("n2"))
     local.arbiter.on_instance_state(unfinished.instance("n1"), "stopped", local.now_ms)
     assert unfinished.world.holder() == "n2"
 
@@ -60,11 +60,11 @@ def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
 def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
     unfinished: Cluster, local: Local
 ) -> None:
-    local.hear(unfinished.stands_by("n2"))
-    local.hear(unfinished.stands_by("n2", state="unknown"))
+    local.deliver(unfinished.stands_by("n2"))
+    local.deliver(unfinished.stands_by("n2", state="unknown"))
     assert unfinished.world.holder() == "n1"
     assert len(unfinished.history("update")) == 1, "the wait is recorded once"
-    local.hear(unfinished.claims("n2"))
+    local.deliver(unfinished.claims("n2"))
     assert unfinished.world.holder() == "n2"
 
 
@@ -77,7 +77,7 @@ def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
     unfinished: Cluster, local: Local
 ) -> None:
     read_earlier = unfinished.snapshot
-    local.hear(unfinished.stands_by("n2"))
+    local.deliver(unfinished.stands_by("n2"))
     local.arbiter.reconcile(read_earlier)
     assert unfinished.world.holder() == "n1"
 
@@ -88,10 +88,10 @@ def test_manual_move_does_not_wait(
     local.settle_on_n1(cluster)
     local.wait(60)
     throttling = at_ec2("throttle")
-    local.operate({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
+    local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
     throttling.clear()
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-    local.hear(cluster.stands_by("n2"), after_seconds=10)
+    local.deliver(cluster.stands_by("n2"), after_seconds=10)
     assert cluster.world.holder() == "n2"
 
 
@@ -99,8 +99,8 @@ def test_manual_move_does_not_wait(
 def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     unfinished: Cluster, local: Local, action: str
 ) -> None:
-    local.hear(unfinished.stands_by("n2"), after_seconds=120)
-    problems = local.operate({"action": action, "cluster": unfinished.id})["problems"]
+    local.deliver(unfinished.stands_by("n2"), after_seconds=120)
+    problems = local.call_api({"action": action, "cluster": unfinished.id})["problems"]
     assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
@@ -110,7 +110,7 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     unfinished: Cluster, local: Local, board: Dashboard
 ) -> None:
-    local.hear(unfinished.stands_by("n2"), after_seconds=120)
+    local.deliver(unfinished.stands_by("n2"), after_seconds=120)
     state = unfinished.snapshot
     health = board.checker.check_cluster(state, CheckResult())
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
@@ -119,20 +119,20 @@ def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
 
 @pytest.mark.parametrize("ip_in_metadata", [True, False])
 def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
-    watched: Watched, at_ec2: Callable[..., Fault], ip_in_metadata: bool
+    watched: LocalReconciler, at_ec2: Callable[..., Fault], ip_in_metadata: bool
 ) -> None:
     """The EC2 call took effect, but its response was lost."""
     cluster, local = watched.cluster, watched.local
     claim = local.n1_dies(cluster)
     lost_responses = at_ec2("lost_reply")
-    local.hear(claim)
+    local.deliver(claim)
     lost_responses.clear()
     public_ips = (cluster.public_ip,) if ip_in_metadata else None
-    local.hear(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
+    local.deliver(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
     if not ip_in_metadata:
-        watched.look(1)
+        watched.run_once(1)
     assert cluster.address.phase is Phase.MOVING
-    assert local.operate({"action": "status", "cluster": cluster.id})["severity"] == "critical"
+    assert local.call_api({"action": "status", "cluster": cluster.id})["severity"] == "critical"
 
 
 def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
@@ -144,14 +144,14 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
 
     def fail_back_and_stop() -> None:
         after_the_deadline(local)
-        local.hear(cluster.stands_by("n2"))
-        local.hear(cluster.claims("n1", lost=()))
-        local.hear(cluster.stands_by("n1"))
+        local.deliver(cluster.stands_by("n2"))
+        local.deliver(cluster.claims("n1", lost=()))
+        local.deliver(cluster.stands_by("n1"))
         assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
 
     slow = Meanwhile(local, fail_back_and_stop, slow=True)
     replace(long_running(local), providers={ELASTIC_IP: slow}).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
 
-    local.hear(cluster.claims("n1", lost=()), after_seconds=2)
+    local.deliver(cluster.claims("n1", lost=()), after_seconds=2)
     assert cluster.world.holder() == "n1"

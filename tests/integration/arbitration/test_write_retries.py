@@ -50,13 +50,13 @@ class TestOneLostResponse:
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
-        response = local.operate(
+        response = local.call_api(
             {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
         )
         assert response["outcome"] == "paused"
         assert cluster.snapshot.paused_until_ms == response["until_ms"]
         drop_responses()
-        response = local.operate({"action": "resume", "cluster": cluster.id, **AUTHOR})
+        response = local.call_api({"action": "resume", "cluster": cluster.id, **AUTHOR})
         assert response["outcome"] == "resumed"
         assert cluster.snapshot.paused_until_ms == 0
         paused, resumed = history_messages(cluster)
@@ -69,7 +69,7 @@ class TestOneLostResponse:
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
-        assert local.order(cluster, **AUTHOR)["outcome"] == "accepted"
+        assert local.request_failover(cluster, **AUTHOR)["outcome"] == "accepted"
         assert cluster.address.request is not None
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
@@ -79,7 +79,7 @@ class TestOneLostResponse:
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
-        response = local.operate({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
+        response = local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
         assert response["outcome"] == "removed"
         assert [entry.partition(":")[0] for entry in history_messages(cluster)] == ["remove-node"]
 
@@ -90,9 +90,9 @@ class TestOneLostResponse:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
         drop_responses(first_call)
-        local.hear(claim)
-        assert local.told.of("decided") == ["R070", "R070"]
-        assert local.told.of("count") == ["Moves", "MoveTime"]
+        local.deliver(claim)
+        assert local.telemetry.of("decided") == ["R070", "R070"]
+        assert local.telemetry.of("count") == ["Moves", "MoveTime"]
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
@@ -100,13 +100,13 @@ class TestOneLostResponse:
         self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
-        local.hear(cluster.claims("n2", lost=()))
+        local.deliver(cluster.claims("n2", lost=()))
         drop_responses()
         release = cluster.report("n1", cause="release")
-        local.hear(release)
+        local.deliver(release)
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
         with pytest.raises(ReportRejected, match="is not newer"):
-            local.hear(release)
+            local.deliver(release)
 
 
 class TestAllAttemptsFail:
@@ -115,14 +115,14 @@ class TestAllAttemptsFail:
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses(times=CLIENT_ATTEMPTS)
-        response = local.operate(
+        response = local.call_api(
             {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
         )
         assert response["outcome"] == "unknown"
         assert "pause may or may not have succeeded" in response["message"]
         # The pause was committed, and a later invocation writes its history entry.
         assert cluster.snapshot.paused_until_ms > local.now_ms
-        local.hear(cluster.runs("n1"), after_seconds=10)
+        local.deliver(cluster.runs("n1"), after_seconds=10)
         (paused,) = history_messages(cluster)
         assert paused.endswith(" (by alice: “kernel update”)")
         assert cluster.snapshot.outbox == ()
@@ -133,12 +133,12 @@ class TestAllAttemptsFail:
         local.settle_on_n1(cluster)
         request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
         drop_responses(times=CLIENT_ATTEMPTS)
-        response = local.operate({**request, **AUTHOR}, "request-7")
+        response = local.call_api({**request, **AUTHOR}, "request-7")
         assert (response["outcome"], response["request"]) == ("unknown", "request-7")
         assert "may or may not have been accepted" in response["message"]
-        retry_response = local.operate({**request, "request_id": response["request"]})
+        retry_response = local.call_api({**request, "request_id": response["request"]})
         assert retry_response["outcome"] == "accepted"
-        local.hear(cluster.claims("n2", lost=()), after_seconds=10)
+        local.deliver(cluster.claims("n2", lost=()), after_seconds=10)
         assert (cluster.holder, cluster.address.term) == ("n2", 2)
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
@@ -147,16 +147,16 @@ class TestAllAttemptsFail:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        local.operate({"action": "pause", "cluster": cluster.id, "minutes": 5})
-        local.hear(local.n1_dies(cluster))
+        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
+        local.deliver(local.n1_dies(cluster))
         fault_filter: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
         fault_filter["operation"] = "UpdateItem"
         aws.faults.set("slow", **fault_filter, seconds=0, times=1)
         aws.faults.set("throttle", **fault_filter)
-        assert local.operate({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
-        assert "will retry on the next report" in str(local.told)
+        assert local.call_api({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
+        assert "will retry on the next report" in str(local.telemetry)
         aws.faults.clear()
-        local.hear(cluster.claims("n2", for_ms=4_000), after_seconds=1)
+        local.deliver(cluster.claims("n2", for_ms=4_000), after_seconds=1)
         assert cluster.world.holder() == "n2"
 
 
@@ -167,20 +167,20 @@ class TestHistoryWriteFails:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
-        local.hear(claim)
+        local.deliver(claim)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert len(cluster.snapshot.outbox) == 1
-        assert "History write failed; will retry" in str(local.told)
+        assert "History write failed; will retry" in str(local.telemetry)
         aws.faults.clear()
-        local.forget()
-        local.hear(cluster.runs("n2"), after_seconds=8.5)
+        local.clear_records()
+        local.deliver(cluster.runs("n2"), after_seconds=8.5)
         assert local.calls.made == ["UpdateItem"], "the first invocation may still be running"
-        local.hear(cluster.runs("n2"), after_seconds=1)
+        local.deliver(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made[1:] == ["UpdateItem", "PutItem", "UpdateItem"]
         assert cluster.granted_terms() == [1, 2]
         assert history_messages(cluster, "grant")[-1].startswith("R070: ")
-        local.forget()
-        local.hear(cluster.runs("n2"), after_seconds=1)
+        local.clear_records()
+        local.deliver(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made == ["UpdateItem"]
 
     def test_history_query_shows_the_author_of_an_accepted_request(
@@ -188,8 +188,8 @@ class TestHistoryWriteFails:
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
-        local.order(cluster, **AUTHOR)
-        local.hear(cluster.claims("n2", lost=()))
+        local.request_failover(cluster, **AUTHOR)
+        local.deliver(cluster.claims("n2", lost=()))
         assert history_messages(cluster) == []
         grant, accepted, _ = local.query("history", cluster)["entries"]
         assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
@@ -200,11 +200,11 @@ def test_two_commands_in_the_same_millisecond_keep_their_order_in_the_history(
     cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    local.wait(-0.1)  # `operate` advances the clock by the same amount.
+    local.wait(-0.1)  # `call_api` advances the clock by the same amount.
     times_ms = []
     for action in ("pause", "resume"):
         request = {"action": action, "cluster": cluster.id}
-        local.operate(request | ({"minutes": 1} if action == "pause" else {}))
+        local.call_api(request | ({"minutes": 1} if action == "pause" else {}))
         times_ms.append(local.now_ms)
         local.wait(-0.1)
     assert len(set(times_ms)) == 1

@@ -22,8 +22,8 @@ COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
 def healthy(cluster: Cluster) -> Cluster:
     """Make n1 the active node and n2 a ready standby node, then run the reconciler."""
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1"))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.runs("n1"))
+    cluster.send(cluster.stands_by("n2"))
     cluster.aws.invoke("Reconciler", {})
     return cluster
 
@@ -31,7 +31,7 @@ def healthy(cluster: Cluster) -> Cluster:
 def cause_split_brain(cluster: Cluster) -> Cluster:
     """Make n2 claim the address while the active node n1 keeps reporting."""
     for report in (cluster.claims("n2"), cluster.runs("n1"), cluster.claims("n2", for_ms=500)):
-        cluster.say(report)
+        cluster.send(report)
     return cluster
 
 
@@ -74,8 +74,8 @@ class TestQueries:
     def test_remediation_does_not_suggest_the_command_that_was_just_run(
         self, run: Run, web: Cluster, state: str, command: str, section: str
     ) -> None:
-        web.say(web.runs("n1", state=state))
-        web.say(web.stands_by("n2", failing=("disk full",)))
+        web.send(web.runs("n1", state=state))
+        web.send(web.stands_by("n2", failing=("disk full",)))
         other = "status" if command == "doctor" else "doctor"
         own = run(command, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own
@@ -85,7 +85,7 @@ class TestQueries:
     def test_status_marks_the_state_of_a_silent_node_as_last_known(
         self, web: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        response = web.operate("status")
+        response = web.call_api("status")
         response["nodes"][0]["silent"] = True
         output.print_view(output.render_status(response))
         n1, n2 = capsys.readouterr().out.splitlines()[-2:]
@@ -123,16 +123,16 @@ class TestQueries:
         assert row.startswith(f"{web.public_ip} (eip)  n1    stays  ")
 
     def test_plan_omits_resolved_problems(self, run: Run, web: Cluster) -> None:
-        web.operate("pause", minutes=5)
+        web.call_api("pause", minutes=5)
         web.aws.invoke("Reconciler", {})
         assert "is paused" in run("plan", web.id).out
-        web.operate("resume")
+        web.call_api("resume")
         assert "is paused" not in run("plan", web.id).out
 
     def test_doctor_exits_with_1_when_a_check_fails(self, run: Run, web: Cluster) -> None:
         before_pause = run("doctor", web.id)
         assert before_pause.status == 0, before_pause.out
-        web.operate("pause", minutes=5)
+        web.call_api("pause", minutes=5)
         paused = run("doctor", web.id)
         assert paused.out.startswith(f"{web.id}: automatic failover is paused until ")
         assert paused.status == 1
@@ -180,7 +180,7 @@ class TestActions:
     def test_preview_shows_current_problems_and_the_checks_that_force_overrides(
         self, run: Run, web: Cluster
     ) -> None:
-        web.say(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
+        web.send(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
         plain = run("failover", web.id, "--to", "n2", "--dry-run")
         assert (plain.status, "Use --force to try" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
@@ -191,7 +191,7 @@ class TestActions:
     def test_move_ip_moves_the_address_and_records_author_and_reason(
         self, run: Run, web: Cluster
     ) -> None:
-        web.say(web.stands_by("n1"))
+        web.send(web.stands_by("n1"))
         result = run("move-ip", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
         assert (result.status, result.answer["outcome"], web.holder) == (0, "moved", "n2")
         history = run("history", web.id).out
@@ -203,11 +203,11 @@ class TestActions:
             while web.address.request is None:
                 time.sleep(0.1)
             time.sleep(3)  # Let the CLI poll the pending request, even on a busy machine.
-            web.say(web.stands_by("n1", next_node=None))
-            web.say(web.keeps_claiming("n2", lost=()))
-            web.say(web.runs("n2", for_ms=0))
+            web.send(web.stands_by("n1", next_node=None))
+            web.send(web.keeps_claiming("n2", lost=()))
+            web.send(web.runs("n2", for_ms=0))
             time.sleep(2.5)
-            web.say(web.stands_by("n1"))
+            web.send(web.stands_by("n1"))
 
         nodes = threading.Thread(target=simulate_failover)
         nodes.start()

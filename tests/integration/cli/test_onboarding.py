@@ -24,7 +24,7 @@ from eip_arbiter_cli.client import ExitCode
 from integration.cli.conftest import Run
 from integration.conftest import NewCluster, moving_routes
 from support.cluster_driver import Cluster
-from support.local_reconciler import CALM, Watched
+from support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 
 from lab.embedded.buckets import Bucket
 from lab.embedded.cloud import EmbeddedAws
@@ -159,8 +159,8 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
     moving_routes(mixed.aws, mixed.local)
     runs = mixed.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
-    mixed.local.hear(replace(runs, resources=resources, awaiting=("eip", "vip")))
-    mixed.local.hear(mixed.stands_by("n2"))
+    mixed.local.deliver(replace(runs, resources=resources, awaiting=("eip", "vip")))
+    mixed.local.deliver(mixed.stands_by("n2"))
     assert {a.holder for a in mixed.snapshot.addresses.values()} == {mixed.instance("n1")}
     assert mixed.snapshot.nodes[mixed.instance("n2")].source_dest_check_off
     assert [m for m in list_moves(mixed.aws, since) if m.from_interface != m.to_interface] == []
@@ -564,7 +564,7 @@ def join_and_settle(run: Run, cluster: Cluster) -> Cluster:
 
 def report_left(cluster: Cluster, *nodes: str) -> None:
     for node in nodes:
-        cluster.local.hear(replace(cluster.stands_by(node, cause="shutdown"), left=True))
+        cluster.local.deliver(replace(cluster.stands_by(node, cause="shutdown"), left=True))
 
 
 def list_clusters_for_stack_removal(aws: EmbeddedAws) -> list[str]:
@@ -581,7 +581,7 @@ def test_leave_is_refused_until_each_node_has_left_or_is_declared_gone(
     assert "Run on n1, then on n2: sudo eip-agent setup --leave" in result.err
     web.local.now_ms -= 600_000
     report_left(web, "n1")
-    web.local.hear(web.stands_by("n2", cause="shutdown"))
+    web.local.deliver(web.stands_by("n2", cause="shutdown"))
     result = run("leave", web.id, "--yes")
     assert (result.status, read_setup(web)) == (ExitCode.REFUSED, before)
     assert result.err.rstrip().endswith("add: --gone n2")
@@ -594,14 +594,14 @@ def test_leave_is_refused_until_each_node_has_left_or_is_declared_gone(
 def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     run: Run, web: Cluster
 ) -> None:
-    watched, since = Watched(join_and_settle(run, web).local, web), web.aws.journal.now()
+    watched, since = LocalReconciler(join_and_settle(run, web).local, web), web.aws.journal.now()
     web.aws.invoke("Reconciler", {})
     report_left(web, "n1", "n2")
     for _ in range(3):
-        watched.look(120)
-    opened, table_id = list(watched.heard.said), web.snapshot.table_id
-    assert set(watched.heard.kinds) == {PROBLEM_OPENED}
-    web.operate("pause", minutes=60)
+        watched.run_once(120)
+    opened, table_id = list(watched.notifier.records), web.snapshot.table_id
+    assert set(watched.notifier.kinds) == {PROBLEM_OPENED}
+    web.call_api("pause", minutes=60)
     assert web.id in run("list").out
     assert web.id in list_clusters_for_stack_removal(web.aws)
     assert run("leave", web.id, "--yes", "-m", "why not").status == ExitCode.OK
@@ -611,14 +611,17 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     assert "why not" in run("history", web.id, "--json").out
     assert run("leave", web.id).out.startswith(f"Nothing to remove for {web.id}.")
     for _ in range(3):
-        watched.look(120)
-    later = watched.heard.said[len(opened) :]
+        watched.run_once(120)
+    later = watched.notifier.records[len(opened) :]
     assert {(entry.detail_type, entry.detail["key"]) for entry in later} == {
         (PROBLEM_RESOLVED, entry.detail["key"]) for entry in opened
     }
-    assert (watched.gauges[-1], watched.watch.fleet_store.list_cluster_ids()) == (CALM, frozenset())
+    assert (watched.gauges[-1], watched.reconciler.fleet_store.list_cluster_ids()) == (
+        HEALTHY_GAUGES,
+        frozenset(),
+    )
     assert run(*join_args(web)).status == ExitCode.OK
-    web.local.hear(web.runs("n1", awaiting=("eip",)))
+    web.local.deliver(web.runs("n1", awaiting=("eip",)))
     assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
     assert web.snapshot.table_id != table_id, "the terms restart, so the table ID must change"
     assert [m for m in web.moves(since) if m.from_interface != m.to_interface] == []
@@ -626,7 +629,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
 
 def test_stale_ec2_tags_do_not_restore_a_cluster_after_leave(run: Run, web: Cluster) -> None:
     report_left(join_and_settle(run, web), "n1", "n2")
-    assert web.operate("leave")["outcome"] == "removed"
+    assert web.call_api("leave")["outcome"] == "removed"
     web.aws.invoke("Reconciler", {})
     assert web.snapshot.is_empty
 

@@ -19,7 +19,7 @@ from eip_contract.report import ReasonCode
 from integration.cli.conftest import Run
 from support.alert_receivers import ROOT, delivered
 from support.cluster_driver import Cluster
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.mailbox import Mailbox
@@ -45,11 +45,11 @@ class AlertChannels:
         cluster, local = self.cluster, self.cluster.local
         local.now_ms = int(time.time() * 1000) - 180_000
         local.settle_on_n1(cluster)
-        arbiter = replace(local.arbiter, notifier=local.announcer(self.aws))
-        reconciler = replace(Watched(local, cluster).watch, arbiter=arbiter)
+        arbiter = replace(local.arbiter, notifier=local.build_notifier(self.aws))
+        reconciler = replace(LocalReconciler(local, cluster).reconciler, arbiter=arbiter)
         for _ in range(3):
-            local.hear(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields), 60)
-            local.hear(cluster.stands_by("n2", next_report_within_ms=30_000, **n2_fields))
+            local.deliver(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields), 60)
+            local.deliver(cluster.stands_by("n2", next_report_within_ms=30_000, **n2_fields))
             replace(reconciler, cli_options=local.settings.cli_options).run()
 
     def get_payload(self, sample: str) -> dict[str, Any]:
@@ -102,8 +102,8 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
 ) -> None:
     cluster = channels.cluster
     cluster.settle_on_n1()
-    cluster.say(cluster.stands_by("n1"))
-    cluster.operate("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
+    cluster.send(cluster.stands_by("n1"))
+    cluster.call_api("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
     (email,) = channels.mailbox.new()
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text

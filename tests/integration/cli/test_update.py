@@ -21,7 +21,7 @@ def assert_old_reports_are_rejected(cluster: Cluster) -> None:
     before, report = cluster.item(), cluster.runs("n1")
     for version in (1, 2):
         detail = json.dumps(report.to_detail() | {"schema_version": version})
-        rejected = cluster.say(report, Detail=detail)
+        rejected = cluster.send(report, Detail=detail)
         assert "pause the cluster, then upgrade eip-agent" in messages(rejected)
     assert cluster.item() == before
 
@@ -44,16 +44,16 @@ def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_reject
 
     # Contrary to the documentation, the standby node is upgraded first, and it claims the address.
     assert "eip-agent" in install
-    local.hear(local.n1_dies(cluster))
-    assert "otherwise R070 would apply" in str(local.told), "only the pause prevents the move"
+    local.deliver(local.n1_dies(cluster))
+    assert "otherwise R070 would apply" in str(local.telemetry), "only the pause prevents the move"
     assert NOT_REPORTING in run_step(check)
 
-    cluster.say(cluster.stands_by("n2"))
-    cluster.say(cluster.runs("n1", next_report_within_ms=60_000))
+    cluster.send(cluster.stands_by("n2"))
+    cluster.send(cluster.runs("n1", next_report_within_ms=60_000))
     assert NOT_REPORTING not in run_step(check)
     run_step(resume)
     assert (cluster.world.holder(), cluster.address.term) == ("n1", 1)
 
     local.wait(600)
-    local.hear(local.n1_dies(cluster))
+    local.deliver(local.n1_dies(cluster))
     assert cluster.world.holder() == "n2"

@@ -33,8 +33,8 @@ def invoke_widget(cluster: Cluster, /, **event: Any) -> str:
 @pytest.fixture
 def steady_cluster(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
-    cluster.say(cluster.runs("n1"))
-    cluster.say(cluster.stands_by("n2"))
+    cluster.send(cluster.runs("n1"))
+    cluster.send(cluster.stands_by("n2"))
     return cluster
 
 
@@ -72,7 +72,7 @@ def test_overview_of_300_clusters_makes_seven_calls(
 def test_page_shows_unknown_zones_while_ec2_fails(
     aws: EmbeddedAws, steady_cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
-    local.hear(steady_cluster.runs("n1"))
+    local.deliver(steady_cluster.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
     assert "zone unknown" in render_page(board, steady_cluster)
     fault.clear()
@@ -116,20 +116,20 @@ def test_switchover_button_is_shown_only_for_eligible_node(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1"))
-    local.hear(cluster.stands_by("n2", lost=("n1",)))
+    local.deliver(cluster.runs("n1"))
+    local.deliver(cluster.stands_by("n2", lost=("n1",)))
     assert "Switch over to n2" in render_page(board, cluster)
     local.wait(120)
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.stands_by("n2"))
     assert "Switch over to n2" in render_page(board, cluster), (
         "n1 cannot reach AWS, but n2 can reach n1"
     )
-    local.hear(cluster.stands_by("n2", failing=("disk full",)))
+    local.deliver(cluster.stands_by("n2", failing=("disk full",)))
     assert "over to n2" not in render_page(board, cluster)
 
 
 def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
-    steady_cluster.say(steady_cluster.stands_by("n2", failing=(XSS_PAYLOAD,)))
+    steady_cluster.send(steady_cluster.stands_by("n2", failing=(XSS_PAYLOAD,)))
     page = invoke_widget(steady_cluster)
     assert "<img" not in page
     assert "n2 is unhealthy: its agent reports “(img src=x onerror=alert(1))" in page
@@ -163,10 +163,10 @@ def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1", for_ms=0))
-    local.hear(cluster.stands_by("n2"))
-    local.hear(local.n1_dies(cluster))
-    local.hear(cluster.runs("n2", for_ms=0, lost=("n1",)))
+    local.deliver(cluster.runs("n1", for_ms=0))
+    local.deliver(cluster.stands_by("n2"))
+    local.deliver(local.n1_dies(cluster))
+    local.deliver(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
     page = render_page(board, cluster)
     assert f"{cluster.public_ip} is on n2" in page
@@ -178,8 +178,8 @@ def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
     cluster: Cluster, local: Local, board: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
-    local.hear(cluster.runs("n1"))
-    local.hear(cluster.stands_by("n2"))
+    local.deliver(cluster.runs("n1"))
+    local.deliver(cluster.stands_by("n2"))
     n2 = cluster.instance("n2")
     findings = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
     problem = Problem(cluster.id, n2, "node", WARNING, "", since_ms=local.now_ms - 300_000)

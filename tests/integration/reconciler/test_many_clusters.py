@@ -22,17 +22,19 @@ from eip_arbiter.reconciler.loop import (
     _rotate_clusters,
 )
 from support.builders import NOW, POLICY, address, snapshot
-from support.local_reconciler import OnlyOne, Watched
+from support.local_reconciler import LocalReconciler, SingleClusterEc2
 
 from lab.embedded.cloud import EmbeddedAws
 
 pytestmark = pytest.mark.long
 
 
-def test_cluster_of_another_stack_is_ignored(watched: Watched, new_cluster: Any) -> None:
+def test_cluster_of_another_stack_is_ignored(watched: LocalReconciler, new_cluster: Any) -> None:
     other = new_cluster()
-    watched.watch = replace(watched.watch, ec2=OnlyOne(watched.local.ec2, other.id))
-    assert watched.look(1) == {"clusters": 0, "not_ready": 0}
+    watched.reconciler = replace(
+        watched.reconciler, ec2=SingleClusterEc2(watched.local.ec2, other.id)
+    )
+    assert watched.run_once(1) == {"clusters": 0, "not_ready": 0}
 
 
 def test_dry_runs_rotate_through_all_clusters() -> None:
@@ -81,13 +83,13 @@ class FakeEc2:
 
 
 def test_throttling_stops_dry_runs_and_keeps_previous_findings(
-    watched: Watched,
+    watched: LocalReconciler,
 ) -> None:
-    watched.calm()
+    watched.send_heartbeats()
     state = watched.cluster.snapshot
     policy, now = watched.local.arbiter.policy, watched.local.now_ms
     context = RuleContext(state, state.addresses["eip"], policy, now)
-    tag_scan, denied = watched.watch.ec2.scan_tags(), DryRunBudget(cast("Any", FakeEc2()))
+    tag_scan, denied = watched.reconciler.ec2.scan_tags(), DryRunBudget(cast("Any", FakeEc2()))
     findings = denied.check_address(context, tag_scan, None)
     assert findings == Ec2Findings(
         now, dry_run_errors={watched.cluster.instance("n2"): "UnauthorizedOperation"}
@@ -100,24 +102,24 @@ def test_throttling_stops_dry_runs_and_keeps_previous_findings(
 
 
 def test_slow_reconciler_run_starts_no_dry_run(
-    watched: Watched, monkeypatch: pytest.MonkeyPatch
+    watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    watched.calm()
-    ec2, describe_nodes = FakeEc2(), watched.watch.ec2.describe_tagged_nodes
+    watched.send_heartbeats()
+    ec2, describe_nodes = FakeEc2(), watched.reconciler.ec2.describe_tagged_nodes
 
     def describe_nodes_slowly() -> Any:
         watched.local.now_ms += DRY_RUN_TIME_LIMIT_MS
-        watched.calm()
+        watched.send_heartbeats()
         return describe_nodes()
 
-    monkeypatch.setattr(watched.watch.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run)
-    watched.look(1)
-    monkeypatch.setattr(watched.watch.ec2, "describe_tagged_nodes", describe_nodes_slowly)
-    assert (watched.look(1)["clusters"], ec2.call_count) == (1, 1)
+    monkeypatch.setattr(watched.reconciler.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run)
+    watched.run_once(1)
+    monkeypatch.setattr(watched.reconciler.ec2, "describe_tagged_nodes", describe_nodes_slowly)
+    assert (watched.run_once(1)["clusters"], ec2.call_count) == (1, 1)
 
 
 def test_clusters_are_read_in_batch_and_id_list_spans_multiple_items(
-    watched: Watched, monkeypatch: pytest.MonkeyPatch
+    watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = watched.cluster.table_name
     store = DynamoDbFleetStore(watched.local.dynamodb, table)
@@ -125,31 +127,33 @@ def test_clusters_are_read_in_batch_and_id_list_spans_multiple_items(
     ids = frozenset(f"c{number}" for number in range(49))
     store.save_cluster_ids(ids)
     assert store.list_cluster_ids() == ids
-    watched.watch.fleet_store.save_cluster_ids(ids)
+    watched.reconciler.fleet_store.save_cluster_ids(ids)
     watched.local.calls.made.clear()
-    assert watched.look(1)["clusters"] == 1
+    assert watched.run_once(1)["clusters"] == 1
     reads = [call for call in watched.local.calls.made if call.endswith("GetItem")]
     assert reads == ["BatchGetItem"]
 
 
 def test_clusters_are_read_individually_when_batch_read_fails(
-    watched: Watched, aws: EmbeddedAws
+    watched: LocalReconciler, aws: EmbeddedAws
 ) -> None:
     fault = aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
     try:
-        assert watched.look(1)["clusters"] == 1
+        assert watched.run_once(1)["clusters"] == 1
     finally:
         fault.clear()
 
 
 def test_failed_check_of_one_cluster_does_not_block_other_clusters(
-    watched: Watched,
+    watched: LocalReconciler,
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
     watched.local.dynamodb.put_item(TableName=watched.cluster.table_name, Item=broken)
-    watched.watch.fleet_store.save_cluster_ids(frozenset({"0-broken", watched.cluster.id}))
+    watched.reconciler.fleet_store.save_cluster_ids(frozenset({"0-broken", watched.cluster.id}))
     with pytest.raises(KeyError):
-        watched.look()
+        watched.run_once()
     assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
-    assert "Cluster check failed cluster=0-broken" in str(watched.local.told)
-    assert watched.heard.kinds == ["Problem Opened"], "the other cluster must still raise its alert"
+    assert "Cluster check failed cluster=0-broken" in str(watched.local.telemetry)
+    assert watched.notifier.kinds == ["Problem Opened"], (
+        "the other cluster must still raise its alert"
+    )

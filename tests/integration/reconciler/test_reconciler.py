@@ -12,7 +12,7 @@ from eip_arbiter.ports import Ec2Error
 from support.cluster_driver import Cluster
 from support.invocations import lines, metrics
 from support.local_arbiter import Local
-from support.local_reconciler import CALM, Forgetful, Watched
+from support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -22,8 +22,8 @@ class TestDeployedFunction:
         self, aws: EmbeddedAws, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
-        cluster.say(cluster.runs("n1"))
-        cluster.say(cluster.stands_by("n2"))
+        cluster.send(cluster.runs("n1"))
+        cluster.send(cluster.stands_by("n2"))
         aws.invoke("Reconciler", {})
         since = aws.journal.now()
         invocation = aws.invoke("Reconciler", {})
@@ -47,7 +47,7 @@ class TestDeployedFunction:
         assert dry_runs
         assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
         assert cluster.moves(since) == []
-        gauges = [(name, "Stack", "eip-arbiter", 0) for name in CALM]
+        gauges = [(name, "Stack", "eip-arbiter", 0) for name in HEALTHY_GAUGES]
         assert metrics(invocation) == gauges
         assert lines(invocation) == []
 
@@ -74,26 +74,28 @@ class TestDeployedFunction:
 
 @pytest.mark.long
 class TestReadiness:
-    def test_healthy_cluster_is_ready_and_its_state_is_unchanged(self, watched: Watched) -> None:
-        watched.calm()
+    def test_healthy_cluster_is_ready_and_its_state_is_unchanged(
+        self, watched: LocalReconciler
+    ) -> None:
+        watched.send_heartbeats()
         before = watched.cluster.item()
-        assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-        assert watched.gauges == [CALM]
-        assert watched.seen == CheckResult()
+        assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
+        assert watched.gauges == [HEALTHY_GAUGES]
+        assert watched.last_check == CheckResult()
         assert watched.cluster.item() == before
-        assert watched.heard.said == []
+        assert watched.notifier.records == []
 
     def test_lasting_problem_is_notified_and_recorded_when_opened_and_resolved(
-        self, watched: Watched
+        self, watched: LocalReconciler
     ) -> None:
         for _ in range(4):
             watched.local.wait(60)
-            watched.calm(failing=("disk full",))
-            assert watched.look(0) == {"clusters": 1, "not_ready": 1}
-        assert watched.gauges[-1] == {**CALM, "AtRisk": 1}
-        watched.calm()
-        watched.look(1)
-        assert watched.heard.kinds == ["Problem Opened", "Problem Resolved"]
+            watched.send_heartbeats(failing=("disk full",))
+            assert watched.run_once(0) == {"clusters": 1, "not_ready": 1}
+        assert watched.gauges[-1] == {**HEALTHY_GAUGES, "AtRisk": 1}
+        watched.send_heartbeats()
+        watched.run_once(1)
+        assert watched.notifier.kinds == ["Problem Opened", "Problem Resolved"]
         opened, resolved = (entry["message"]["S"] for entry in watched.cluster.history("update"))
         message = f"{watched.cluster.id} is at risk: n2 cannot take over."
         assert opened.startswith(
@@ -101,12 +103,12 @@ class TestReadiness:
         )
         assert resolved.startswith(f"problem: Resolved: {message}")
         watched.local.wait(3_600)
-        watched.calm()
-        watched.look(1)
-        assert watched.seen == CheckResult()
+        watched.send_heartbeats()
+        watched.run_once(1)
+        assert watched.last_check == CheckResult()
 
     def test_dry_run_detects_missing_permission_before_failover(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
         aws.faults.set(
             "error",
@@ -115,66 +117,68 @@ class TestReadiness:
             code="UnauthorizedOperation",
             status=403,
         )
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         assert watched.problems == (
             "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
             "Run eip-agent doctor on n2 to see how to fix it."
         )
 
     def test_dry_run_error_is_kept_until_next_dry_run(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
         code, move = "UnauthorizedOperation", "AssociateAddress"
         fault = aws.faults.set("error", principal="local", operation=move, code=code, status=403)
-        watched.calm()
-        watched.look(1)
-        first_findings = watched.seen.ec2["eip"]
-        watched.calm(failing=("disk full",))
-        watched.look(1)
-        later_findings = watched.seen.ec2["eip"]
+        watched.send_heartbeats()
+        watched.run_once(1)
+        first_findings = watched.last_check.ec2["eip"]
+        watched.send_heartbeats(failing=("disk full",))
+        watched.run_once(1)
+        later_findings = watched.last_check.ec2["eip"]
         assert later_findings.dry_run_errors == first_findings.dry_run_errors
         fault.clear()
-        watched.calm()
-        watched.look(1)
-        assert watched.seen.ec2 == {}
+        watched.send_heartbeats()
+        watched.run_once(1)
+        assert watched.last_check.ec2 == {}
 
-    def test_deleted_interface_is_replaced_with_interface_from_ec2(self, watched: Watched) -> None:
+    def test_deleted_interface_is_replaced_with_interface_from_ec2(
+        self, watched: LocalReconciler
+    ) -> None:
         """A dry run checks permissions, so it may not detect that the interface was deleted."""
         state = watched.cluster.snapshot
         n2 = state.nodes[watched.cluster.instance("n2")]
         stale_node = replace(n2, interface_id="eni-00000000000000bad")
         watched.local.arbiter.store.register(watched.cluster.id, stale_node, ())
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         assert watched.problems == ""
         assert watched.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
 
     def test_unhealthy_standby_node_gets_no_dry_run(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
-        watched.calm(failing=("disk full",))
+        watched.send_heartbeats(failing=("disk full",))
         since = aws.journal.now()
-        watched.look(1)
+        watched.run_once(1)
         operations = [call.operation for call in watched.cluster.calls(since, "local")]
         assert "AssociateAddress" not in operations
 
     def test_stale_ec2_data_right_after_move_is_not_drift(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
         aws.faults.describe_lag_seconds = 600.0
         for _ in range(2):
-            watched.calm()
-            assert watched.look(20)["not_ready"] == 0
+            watched.send_heartbeats()
+            assert watched.run_once(20)["not_ready"] == 0
         watched.local.wait(60)
-        watched.calm()
-        assert watched.look(1)["not_ready"] == 1
+        watched.send_heartbeats()
+        assert watched.run_once(1)["not_ready"] == 1
 
-    def test_drift_is_reported_with_interface_from_ec2(self, watched: Watched) -> None:
+    def test_drift_is_reported_with_interface_from_ec2(self, watched: LocalReconciler) -> None:
         watched.local.wait(60)
-        watched.calm()
+        watched.send_heartbeats()
         watched.cluster.world.associate("n2")
-        watched.look(1)
+        watched.run_once(1)
         interface = watched.cluster.world.nodes["n2"].interface_id
         assert watched.problems == (
             f"{watched.cluster.public_ip} was moved away from n1 outside the arbiter: "
@@ -182,16 +186,16 @@ class TestReadiness:
         )
 
     def test_address_that_lost_its_tag_is_still_checked(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         allocation_id = watched.cluster.world.addresses["eip"].allocation_id
         aws.client("ec2", "looks").delete_tags(
             Resources=[allocation_id], Tags=[{"Key": "eip-arbiter:cluster"}]
         )
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         assert watched.problems.startswith(
             f"{watched.cluster.public_ip} has lost its eip-arbiter:cluster tag"
         )
@@ -200,71 +204,78 @@ class TestReadiness:
 @pytest.mark.long
 class TestAwsFailures:
     def test_alert_is_retried_after_eventbridge_error_and_counts_as_sent_despite_sns_error(
-        self, aws: EmbeddedAws, watched: Watched
+        self, aws: EmbeddedAws, watched: LocalReconciler
     ) -> None:
-        arbiter = replace(watched.local.arbiter, notifier=watched.local.announcer(aws))
-        watched.watch = replace(watched.watch, arbiter=arbiter)
+        arbiter = replace(watched.local.arbiter, notifier=watched.local.build_notifier(aws))
+        watched.reconciler = replace(watched.reconciler, arbiter=arbiter)
         aws.faults.set("error", principal="local", operation="PutEvents", status=400)
-        watched.look()
-        assert not any(alert.notified_severity for alert in watched.seen.alerts.values())
+        watched.run_once()
+        assert not any(alert.notified_severity for alert in watched.last_check.alerts.values())
         aws.faults.clear()
         aws.faults.set("error", principal="local", operation="Publish", status=400)
-        watched.look()
-        assert watched.seen.alerts[f"{watched.cluster.id}/eip/down"].notified_severity == "critical"
+        watched.run_once()
+        assert (
+            watched.last_check.alerts[f"{watched.cluster.id}/eip/down"].notified_severity
+            == "critical"
+        )
 
-    def test_outage_alert_is_sent_while_ec2_fails(self, aws: EmbeddedAws, watched: Watched) -> None:
-        watched.calm()
-        watched.look(1)
+    def test_outage_alert_is_sent_while_ec2_fails(
+        self, aws: EmbeddedAws, watched: LocalReconciler
+    ) -> None:
+        watched.send_heartbeats()
+        watched.run_once(1)
         aws.faults.set("error", principal="local", service="ec2", status=400)
         with pytest.raises(Ec2Error):
-            watched.look()
-        assert [notification.detail["severity"] for notification in watched.heard.said] == [
+            watched.run_once()
+        assert [notification.detail["severity"] for notification in watched.notifier.records] == [
             "critical"
         ]
-        assert watched.gauges[-1] == {**CALM, "Down": 1, "Unchecked": 1}
+        assert watched.gauges[-1] == {**HEALTHY_GAUGES, "Down": 1, "Unchecked": 1}
 
     def test_control_plane_outage_is_recorded_and_raises_no_alert_on_first_run(
-        self, watched: Watched, monkeypatch: pytest.MonkeyPatch
+        self, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(Forgetful, "record_run", DynamoDbFleetStore.record_run)
-        watched.watch.fleet_store.record_run(watched.local.now_ms)
-        watched.look(240)
-        assert watched.heard.said == []
+        monkeypatch.setattr(IsolatedFleetStore, "record_run", DynamoDbFleetStore.record_run)
+        watched.reconciler.fleet_store.record_run(watched.local.now_ms)
+        watched.run_once(240)
+        assert watched.notifier.records == []
         (entry,) = watched.cluster.history("update")
         assert (
             entry["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
         )
-        watched.look()
-        assert watched.heard.kinds == ["Problem Opened"]
+        watched.run_once()
+        assert watched.notifier.kinds == ["Problem Opened"]
 
 
 @pytest.mark.long
 class TestWithoutReports:
     def test_interrupted_move_is_resumed(
-        self, watched: Watched, cluster: Cluster, local: Local
+        self, watched: LocalReconciler, cluster: Cluster, local: Local
     ) -> None:
-        local.hear(cluster.report("n1", cause="release"))
+        local.deliver(cluster.report("n1", cause="release"))
         # The invocation crashes after two writes: storing the claim and committing the grant.
-        local.crashes(2, lambda: local.hear(cluster.claims("n2", lost=())))
+        local.crashes(2, lambda: local.deliver(cluster.claims("n2", lost=())))
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-        watched.look()
+        watched.run_once()
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
-        assert "Address Moved" in watched.heard.kinds
+        assert "Address Moved" in watched.notifier.kinds
 
     def test_move_that_ec2_keeps_rejecting_raises_critical_alert(
-        self, aws: EmbeddedAws, watched: Watched, cluster: Cluster, local: Local
+        self, aws: EmbeddedAws, watched: LocalReconciler, cluster: Cluster, local: Local
     ) -> None:
         aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
-        local.hear(cluster.report("n1", cause="release"))
-        local.hear(cluster.claims("n2", lost=()))
-        watched.look()
-        watched.look()
-        (notification,) = watched.heard.said
+        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.claims("n2", lost=()))
+        watched.run_once()
+        watched.run_once()
+        (notification,) = watched.notifier.records
         assert notification.detail["severity"] == "critical"
         assert cluster.address.phase is Phase.MOVING
 
 
-def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(watched: Watched) -> None:
+def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
+    watched: LocalReconciler,
+) -> None:
     findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
     problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "resume"})
     result = CheckResult(

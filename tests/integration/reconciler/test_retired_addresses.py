@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.local_reconciler import CALM, Watched
+from support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG
@@ -16,15 +16,15 @@ HOUR_SECONDS = 3600
 
 
 @pytest.fixture
-def untagged(aws: EmbeddedAws, watched: Watched) -> Watched:
+def untagged(aws: EmbeddedAws, watched: LocalReconciler) -> LocalReconciler:
     """Return a cluster whose address lost its tag after the reconciler had checked it."""
-    watched.calm()
-    watched.look(1)
+    watched.send_heartbeats()
+    watched.run_once(1)
     set_tag(aws, watched, present=False)
     return watched
 
 
-def set_tag(aws: EmbeddedAws, watched: Watched, *, present: bool) -> None:
+def set_tag(aws: EmbeddedAws, watched: LocalReconciler, *, present: bool) -> None:
     ec2, tag = aws.client("ec2", "looks"), {"Key": CLUSTER_TAG}
     allocation_id = watched.cluster.world.addresses["eip"].allocation_id
     if present:
@@ -34,62 +34,64 @@ def set_tag(aws: EmbeddedAws, watched: Watched, *, present: bool) -> None:
         ec2.delete_tags(Resources=[allocation_id], Tags=[tag])
 
 
-def report_without_resource(watched: Watched, pacemaker: str = "online") -> None:
+def report_without_resource(watched: LocalReconciler, pacemaker: str = "online") -> None:
     """Send reports from both nodes in which Pacemaker no longer has the resource."""
     for name in ("n1", "n2"):
         report = watched.cluster.stands_by(name)
         pacemaker_status = replace(report.pacemaker, state=pacemaker)
-        watched.local.hear(replace(report, pacemaker=pacemaker_status, resources={}))
+        watched.local.deliver(replace(report, pacemaker=pacemaker_status, resources={}))
 
 
 def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired(
-    untagged: Watched,
+    untagged: LocalReconciler,
 ) -> None:
     for _ in range(2):
-        assert untagged.look() == {"clusters": 1, "not_ready": 1}
-    assert untagged.look(HOUR_SECONDS) == {"clusters": 1, "not_ready": 0}
-    assert untagged.heard.kinds == ["Problem Opened", "Problem Resolved"]
-    assert untagged.gauges[-1] == CALM
-    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
-    assert untagged.look() == {"clusters": 0, "not_ready": 0}
-    assert untagged.gauges[-1] == CALM
+        assert untagged.run_once() == {"clusters": 1, "not_ready": 1}
+    assert untagged.run_once(HOUR_SECONDS) == {"clusters": 1, "not_ready": 0}
+    assert untagged.notifier.kinds == ["Problem Opened", "Problem Resolved"]
+    assert untagged.gauges[-1] == HEALTHY_GAUGES
+    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
+    assert untagged.run_once() == {"clusters": 0, "not_ready": 0}
+    assert untagged.gauges[-1] == HEALTHY_GAUGES
 
 
 def test_retired_cluster_returns_when_its_address_is_tagged_again(
-    aws: EmbeddedAws, untagged: Watched
+    aws: EmbeddedAws, untagged: LocalReconciler
 ) -> None:
-    untagged.look(2 * HOUR_SECONDS)
-    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
+    untagged.run_once(2 * HOUR_SECONDS)
+    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
     set_tag(aws, untagged, present=True)
-    assert untagged.look() == {"clusters": 1, "not_ready": 1}
-    assert untagged.watch.fleet_store.list_cluster_ids() == {untagged.cluster.id}
+    assert untagged.run_once() == {"clusters": 1, "not_ready": 1}
+    assert untagged.reconciler.fleet_store.list_cluster_ids() == {untagged.cluster.id}
 
 
 def test_untagged_address_is_retired_when_nodes_report_its_resource_deleted(
-    untagged: Watched,
+    untagged: LocalReconciler,
 ) -> None:
-    untagged.look()
+    untagged.run_once()
     report_without_resource(untagged)
-    assert untagged.look(1)["not_ready"] == 0
-    assert untagged.watch.fleet_store.list_cluster_ids() == frozenset()
+    assert untagged.run_once(1)["not_ready"] == 0
+    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
 
 
-def test_untagged_address_remains_a_problem_while_its_resource_runs(untagged: Watched) -> None:
+def test_untagged_address_remains_a_problem_while_its_resource_runs(
+    untagged: LocalReconciler,
+) -> None:
     for _ in range(3):
         untagged.local.wait(HOUR_SECONDS)
-        untagged.calm()
-        assert untagged.look(1)["not_ready"] == 1
+        untagged.send_heartbeats()
+        assert untagged.run_once(1)["not_ready"] == 1
 
 
 def test_untagged_address_is_not_retired_on_reports_from_offline_pacemaker(
-    untagged: Watched,
+    untagged: LocalReconciler,
 ) -> None:
     report_without_resource(untagged, pacemaker="offline")
-    assert untagged.look(1)["not_ready"] == 1
+    assert untagged.run_once(1)["not_ready"] == 1
 
 
-def test_tagged_address_is_never_retired(watched: Watched) -> None:
-    watched.calm()
+def test_tagged_address_is_never_retired(watched: LocalReconciler) -> None:
+    watched.send_heartbeats()
     report_without_resource(watched)
-    assert watched.look(2 * HOUR_SECONDS)["not_ready"] == 1
-    assert watched.watch.fleet_store.list_cluster_ids() == {watched.cluster.id}
+    assert watched.run_once(2 * HOUR_SECONDS)["not_ready"] == 1
+    assert watched.reconciler.fleet_store.list_cluster_ids() == {watched.cluster.id}

@@ -12,7 +12,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 from lab.embedded.cloud import EmbeddedAws
 from lab.embedded.world import CLUSTER_TAG, PRIVATE_IP_INDEX_TAG, RESOURCE_TAG
@@ -33,66 +33,72 @@ def untag(ec2: Any, resource: str) -> None:
     ec2.delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
 
 
-def node(watched: Watched, name: str) -> Node:
+def node(watched: LocalReconciler, name: str) -> Node:
     return watched.cluster.snapshot.nodes[watched.cluster.instance(name)]
 
 
 class TestNodeSync:
     def test_untagged_node_is_removed_and_its_reports_are_rejected(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         instance = watched.cluster.instance("n2")
         untag(ec2, instance)
-        watched.look(1)
+        watched.run_once(1)
         assert set(watched.cluster.snapshot.nodes) == {watched.cluster.instance("n1")}
-        assert f"n2 ({instance}) lost its tag and was removed from" in str(watched.local.told)
+        assert f"n2 ({instance}) lost its tag and was removed from" in str(watched.local.telemetry)
         with pytest.raises(ReportRejected, match="is not tagged"):
-            watched.local.hear(watched.cluster.claims("n2"))
+            watched.local.deliver(watched.cluster.claims("n2"))
 
-    def test_node_tagged_for_another_cluster_is_removed(self, ec2: Any, watched: Watched) -> None:
+    def test_node_tagged_for_another_cluster_is_removed(
+        self, ec2: Any, watched: LocalReconciler
+    ) -> None:
         instance = watched.cluster.instance("n2")
         tag(ec2, instance, CLUSTER_TAG, "another")
-        watched.look(1)
+        watched.run_once(1)
         assert instance not in watched.cluster.snapshot.nodes
-        assert f"n2 ({instance}) is tagged eip-arbiter:cluster=another" in str(watched.local.told)
+        assert f"n2 ({instance}) is tagged eip-arbiter:cluster=another" in str(
+            watched.local.telemetry
+        )
 
-    def test_untagged_holder_keeps_address(self, ec2: Any, watched: Watched) -> None:
-        watched.local.hear(watched.cluster.claims("n2"))
+    def test_untagged_holder_keeps_address(self, ec2: Any, watched: LocalReconciler) -> None:
+        watched.local.deliver(watched.cluster.claims("n2"))
         assert watched.cluster.holder == "n1"
         untag(ec2, watched.cluster.instance("n1"))
-        watched.look(1)
+        watched.run_once(1)
         assert (watched.cluster.holder, watched.cluster.world.holder()) == ("n1", "n1")
 
     def test_node_missing_from_tag_query_is_described_by_id(
-        self, watched: Watched, monkeypatch: pytest.MonkeyPatch
+        self, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         before = watched.cluster.snapshot.nodes
         monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
-        watched.look(1)
+        watched.run_once(1)
         assert watched.cluster.snapshot.nodes == before
         assert watched.local.calls.made.count("DescribeInstances") == len(before)
 
     def test_terminated_holder_remains_holder_and_raises_down_alert(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         ec2.terminate_instances(InstanceIds=[watched.cluster.instance("n1")])
-        watched.look()
+        watched.run_once()
         assert watched.cluster.holder == "n1"
-        assert [notification.detail["kind"] for notification in watched.heard.said] == ["down"]
+        assert [notification.detail["kind"] for notification in watched.notifier.records] == [
+            "down"
+        ]
 
     def test_node_known_to_be_terminated_is_not_described_by_id(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         instance = watched.cluster.instance("n2")
         ec2.terminate_instances(InstanceIds=[instance])
         local = watched.local
         local.arbiter.on_instance_state(instance, "terminated", local.now_ms)
-        local.forget()
-        watched.look()
+        local.clear_records()
+        watched.run_once()
         assert local.calls.made.count("DescribeInstances") == 1, "only the query by tag is expected"
 
     def test_new_tags_and_private_ips_are_applied_and_logged_once(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         instance, before = watched.cluster.instance("n2"), node(watched, "n2")
         tag(ec2, instance, "eip-arbiter:nofailover", "true")
@@ -101,7 +107,7 @@ class TestNodeSync:
         ec2.assign_private_ip_addresses(
             NetworkInterfaceId=before.interface_id, PrivateIpAddresses=[secondary_ip]
         )
-        watched.look(1)
+        watched.run_once(1)
         after = node(watched, "n2")
         assert (after.nofailover, after.priority) == (True, 7)
         assert after.private_ips == (*before.private_ips, secondary_ip)
@@ -109,36 +115,38 @@ class TestNodeSync:
             before.registered_incarnation,
             before.report,
         )
-        first_log = str(watched.local.told)
-        watched.look(1)
+        first_log = str(watched.local.telemetry)
+        watched.run_once(1)
         assert first_log.count("Node changed in EC2") == 1
-        assert str(watched.local.told).count("Node changed in EC2") == 1
+        assert str(watched.local.telemetry).count("Node changed in EC2") == 1
 
     def test_nodes_own_elastic_ip_is_logged_and_tracked_until_disassociated(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         interface, elastic_ip = node(watched, "n2").interface_id, ec2.allocate_address(Domain="vpc")
         association = ec2.associate_address(
             AllocationId=elastic_ip["AllocationId"], NetworkInterfaceId=interface
         )
-        watched.look(1)
+        watched.run_once(1)
         assert f"n2 would lose its own Elastic IP {elastic_ip['PublicIp']}" in str(
-            watched.local.told
+            watched.local.telemetry
         )
         ec2.disassociate_address(AssociationId=association["AssociationId"])
-        watched.look(1)
+        watched.run_once(1)
         assert node(watched, "n2").own_elastic_ips == {}
 
     @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
     def test_nodes_are_kept_and_move_is_resumed_when_describe_instances_fails(
-        self, aws: EmbeddedAws, ec2: Any, watched: Watched, mode: Any
+        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler, mode: Any
     ) -> None:
         untag(ec2, watched.cluster.instance("n1"))
-        watched.local.hear(watched.cluster.report("n1", cause="release"))
-        watched.local.crashes(2, lambda: watched.local.hear(watched.cluster.claims("n2", lost=())))
+        watched.local.deliver(watched.cluster.report("n1", cause="release"))
+        watched.local.crashes(
+            2, lambda: watched.local.deliver(watched.cluster.claims("n2", lost=()))
+        )
         aws.faults.set(mode, principal="local", operation="DescribeInstances")
         with pytest.raises(Ec2Error):
-            watched.look()
+            watched.run_once()
         assert len(watched.cluster.snapshot.nodes) == 2
         assert (watched.cluster.address.phase, watched.cluster.world.holder()) == (
             Phase.SETTLED,
@@ -146,19 +154,19 @@ class TestNodeSync:
         )
 
     def test_node_is_kept_when_describing_it_by_id_fails(
-        self, aws: EmbeddedAws, watched: Watched, monkeypatch: pytest.MonkeyPatch
+        self, aws: EmbeddedAws, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
         aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
-        watched.calm()
-        watched.look(1)
+        watched.send_heartbeats()
+        watched.run_once(1)
         assert len(watched.cluster.snapshot.nodes) == 2
-        assert "InternalError" in str(watched.local.told)
-        assert watched.local.told.of("failed")
+        assert "InternalError" in str(watched.local.telemetry)
+        assert watched.local.telemetry.of("failed")
 
 
 class TestAddressSync:
-    def allocation_id(self, watched: Watched, resource: str = "eip") -> str:
+    def allocation_id(self, watched: LocalReconciler, resource: str = "eip") -> str:
         return watched.cluster.world.addresses[resource].allocation_id
 
     @pytest.mark.parametrize(
@@ -168,7 +176,7 @@ class TestAddressSync:
     def test_edited_tag_is_reported_until_restored_and_does_not_block_failover(
         self,
         aws: EmbeddedAws,
-        watched: Watched,
+        watched: LocalReconciler,
         local: Local,
         *,
         key: str,
@@ -180,111 +188,115 @@ class TestAddressSync:
         tag(ec2, self.allocation_id(watched), key, tagged)
         for _ in range(2):
             watched.local.wait(120)
-            watched.calm()
-            watched.look(1)
+            watched.send_heartbeats()
+            watched.run_once(1)
         assert (cluster.snapshot.addresses, cluster.moves(since)) == ({"eip": before}, [])
-        assert [notification.detail["kind"] for notification in watched.heard.said] == ["tags"]
+        assert [notification.detail["kind"] for notification in watched.notifier.records] == [
+            "tags"
+        ]
         name = key.removeprefix("eip-arbiter:")
         mismatch = (
             f"registered with {name}={registered} but tagged {name}={tagged}: "
             "restore the tag, or run 'leave' and then 'join' to apply it"
         )
         assert mismatch in watched.problems
-        assert mismatch in str(watched.heard.said[0].detail)
+        assert mismatch in str(watched.notifier.records[0].detail)
         (problem,) = local.query("doctor", cluster)["problems"]
         assert mismatch in str(problem)
 
-        watched.local.hear(watched.local.n1_dies(cluster))
+        watched.local.deliver(watched.local.n1_dies(cluster))
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
 
         tag(ec2, self.allocation_id(watched), key, registered)
-        watched.look(1)
+        watched.run_once(1)
         assert "registered with" not in watched.problems
 
     def test_edited_tag_is_applied_after_leave_and_new_report(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         cluster, local = watched.cluster, watched.local
         tag(ec2, self.allocation_id(watched), RESOURCE_TAG, "vip")
-        watched.look(600)
+        watched.run_once(600)
         assert set(cluster.snapshot.addresses) == {"eip"}
         local.dispatch({"action": "leave", "cluster": cluster.id, "gone": ["n1", "n2"]})
-        local.hear(cluster.stands_by("n2", incarnation=2))
-        watched.look(1)
+        local.deliver(cluster.stands_by("n2", incarnation=2))
+        watched.run_once(1)
         assert set(cluster.snapshot.addresses) == {"vip"}
         assert "registered with" not in watched.problems
 
     def test_new_address_with_resource_name_of_retired_address_is_reported(
-        self, ec2: Any, watched: Watched
+        self, ec2: Any, watched: LocalReconciler
     ) -> None:
         untag(ec2, self.allocation_id(watched))
         new_address = ec2.allocate_address(Domain="vpc")
         tag(ec2, new_address["AllocationId"], CLUSTER_TAG, watched.cluster.id)
-        watched.look(7_200)
+        watched.run_once(7_200)
         assert f"but tagged on {new_address['PublicIp']}" in watched.problems
 
     def test_retagging_for_another_cluster_puts_cluster_at_risk_while_its_nodes_report(
         self,
         aws: EmbeddedAws,
         ec2: Any,
-        watched: Watched,
+        watched: LocalReconciler,
         local: Local,
         monkeypatch: pytest.MonkeyPatch,
     ) -> None:
-        watched.look(1)
+        watched.run_once(1)
         tag(ec2, self.allocation_id(watched), CLUSTER_TAG, "another")
         full_scan = Ec2(watched.local.ec2).scan_tags()
-        monkeypatch.setattr(watched.watch.ec2, "scan_tags", lambda: full_scan)
-        watched.look(1)
+        monkeypatch.setattr(watched.reconciler.ec2, "scan_tags", lambda: full_scan)
+        watched.run_once(1)
         assert watched.cluster.snapshot.addresses == {}
-        assert "was removed: it is tagged for another cluster" in str(watched.local.told)
+        assert "was removed: it is tagged for another cluster" in str(watched.local.telemetry)
         since = aws.journal.now()
-        watched.local.hear(watched.cluster.runs("n1", public_ips=()), after_seconds=30)
-        watched.local.hear(watched.cluster.claims("n2"))
+        watched.local.deliver(watched.cluster.runs("n1", public_ips=()), after_seconds=30)
+        watched.local.deliver(watched.cluster.claims("n2"))
         assert watched.cluster.moves(since) == []
-        watched.look(1)
+        watched.run_once(1)
         expected = f"{watched.cluster.id} is at risk: the cluster has no floating IP."
         assert local.query("doctor", watched.cluster)["message"].startswith(expected)
-        watched.look(120)
-        assert watched.cluster.id in watched.watch.fleet_store.list_cluster_ids(), (
+        watched.run_once(120)
+        assert watched.cluster.id in watched.reconciler.fleet_store.list_cluster_ids(), (
             "the cluster must stay listed while its nodes report"
         )
-        watched.look(3_600)
-        details = [item.detail for item in watched.heard.said]
+        watched.run_once(3_600)
+        details = [item.detail for item in watched.notifier.records]
         messages = [item["message"] for item in details if item["cluster_id"] == watched.cluster.id]
         assert messages == [expected, f"Resolved: {expected}"]
-        assert watched.cluster.id not in watched.watch.fleet_store.list_cluster_ids()
+        assert watched.cluster.id not in watched.reconciler.fleet_store.list_cluster_ids()
 
     def test_address_with_duplicate_tags_is_reported_and_not_registered(
-        self, aws: EmbeddedAws, ec2: Any, watched: Watched
+        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler
     ) -> None:
         before = watched.cluster.snapshot.addresses
         second = ec2.allocate_address(Domain="vpc")
         tag(ec2, second["AllocationId"], CLUSTER_TAG, watched.cluster.id)
         for _ in range(2):
             watched.local.wait(120)
-            watched.calm()
-            watched.look(1)
+            watched.send_heartbeats()
+            watched.run_once(1)
         assert watched.cluster.snapshot.addresses == before
         assert "have the same eip-arbiter:resource" in watched.problems
-        assert [notification.detail["kind"] for notification in watched.heard.said] == ["tags"]
+        assert [notification.detail["kind"] for notification in watched.notifier.records] == [
+            "tags"
+        ]
         aws.client("ec2", "lab").release_address(AllocationId=second["AllocationId"])
 
-    def test_newly_tagged_address_is_registered(self, ec2: Any, watched: Watched) -> None:
+    def test_newly_tagged_address_is_registered(self, ec2: Any, watched: LocalReconciler) -> None:
         second = ec2.allocate_address(Domain="vpc")["AllocationId"]
         for name, value in ((RESOURCE_TAG, "vip"), (PRIVATE_IP_INDEX_TAG, "1")):
             tag(ec2, second, name, value)
         tag(ec2, second, CLUSTER_TAG, watched.cluster.id)
-        watched.look(1)
+        watched.run_once(1)
         assert set(watched.cluster.snapshot.addresses) == {"eip", "vip"}
 
 
 def test_describe_tagged_nodes_reads_all_pages(
-    watched: Watched, new_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
+    watched: LocalReconciler, new_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("eip_arbiter.aws.ec2.INSTANCES_PER_PAGE", 5)
     others = [new_cluster() for _ in range(3)]
-    watched.local.forget()
+    watched.local.clear_records()
     nodes = Ec2(watched.local.ec2).describe_tagged_nodes()
     assert watched.local.calls.made.count("DescribeInstances") > 1
     for cluster in (watched.cluster, *others):

@@ -22,8 +22,8 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 
 def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: Local) -> None:
-    routing.hear(cluster.stands_by("n1"))
-    routing.hear(cluster.claims("n2", lost=()))
+    routing.deliver(cluster.stands_by("n1"))
+    routing.deliver(cluster.claims("n2", lost=()))
     address = cluster.address
     assert (address.holder, address.phase) == (cluster.instance("n2"), Phase.SETTLED)
     assert set(cluster.world.leads_to("eip").values()) == {"n2"}
@@ -33,12 +33,12 @@ def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: 
 def test_stale_describe_results_neither_delay_nor_skip_a_move(
     aws: EmbeddedAws, cluster: Cluster, routing: Local
 ) -> None:
-    routing.hear(cluster.stands_by("n2"))
-    routing.hear(cluster.claims("n1", lost=()))
+    routing.deliver(cluster.stands_by("n2"))
+    routing.deliver(cluster.claims("n1", lost=()))
     aws.faults.describe_as_of = aws.journal.now()
     for target, other in (("n2", "n1"), ("n1", "n2")):
-        routing.hear(cluster.stands_by(other), after_seconds=5)
-        routing.hear(cluster.claims(target, lost=()))
+        routing.deliver(cluster.stands_by(other), after_seconds=5)
+        routing.deliver(cluster.claims(target, lost=()))
         assert set(cluster.world.leads_to("eip").values()) == {target}
         assert cluster.address.phase is Phase.SETTLED
 
@@ -46,8 +46,8 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
 def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     aws: EmbeddedAws, cluster: Cluster, routing: Local
 ) -> None:
-    routing.hear(cluster.stands_by("n2"))
-    routing.hear(cluster.claims("n1", lost=()))
+    routing.deliver(cluster.stands_by("n2"))
+    routing.deliver(cluster.claims("n1", lost=()))
     table = cluster.world.overlays["eip"].tables[0]
     # Change the route manually twice. EC2 keeps describing the first change for a while.
     for node in ("n2", "n1"):
@@ -57,8 +57,8 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
             NetworkInterfaceId=cluster.world.nodes[node].interface_id,
         )
         aws.faults.describe_as_of = aws.faults.describe_as_of or aws.journal.now()
-    routing.hear(cluster.stands_by("n1"), after_seconds=5)
-    routing.hear(cluster.claims("n2", lost=()))
+    routing.deliver(cluster.stands_by("n1"), after_seconds=5)
+    routing.deliver(cluster.claims("n2", lost=()))
     assert set(cluster.world.leads_to("eip").values()) == {"n2"}
     assert cluster.address.phase is Phase.SETTLED
 
@@ -84,15 +84,15 @@ def test_only_the_failed_table_is_retried_once_describe_results_are_current(
     cluster: Cluster, routing: Local
 ) -> None:
     tables = cluster.world.overlays["eip"].tables
-    routing.hear(cluster.stands_by("n1"))
+    routing.deliver(cluster.stands_by("n1"))
     called_tables = refuse(routing, tables[1])
-    routing.hear(cluster.claims("n2", lost=()))
+    routing.deliver(cluster.claims("n2", lost=()))
     assert cluster.address.phase is Phase.MOVING, "the move is unfinished until all tables change"
     assert sorted(called_tables) == sorted(tables)
-    assert tables[1] in str(routing.told)
+    assert tables[1] in str(routing.telemetry)
     called_tables.clear()
-    routing.hear(cluster.claims("n2", lost=()), after_seconds=3)
+    routing.deliver(cluster.claims("n2", lost=()), after_seconds=3)
     assert sorted(called_tables) == sorted(tables), "EC2's data may predate the grant"
     called_tables.clear()
-    routing.hear(cluster.claims("n2", lost=()), after_seconds=15)
+    routing.deliver(cluster.claims("n2", lost=()), after_seconds=15)
     assert called_tables == [tables[1]]

@@ -18,7 +18,12 @@ from integration.conftest import NewCluster, moving_routes
 from integration.routes.test_overlay_ip import refuse
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local, client
-from support.local_reconciler import Forgetful, Heard, OnlyOne, writable
+from support.local_reconciler import (
+    IsolatedFleetStore,
+    RecordingNotifier,
+    SingleClusterEc2,
+    writable,
+)
 
 from lab.embedded.cloud import EmbeddedAws
 
@@ -40,25 +45,25 @@ def ec2(aws: EmbeddedAws) -> Any:
 
 def settle(routing: Local, cluster: Cluster) -> tuple[str, ...]:
     """Move the overlay IP to n1, and return the IDs of its route tables."""
-    routing.hear(cluster.stands_by("n2"))
-    routing.hear(cluster.claims("n1", lost=()))
+    routing.deliver(cluster.stands_by("n2"))
+    routing.deliver(cluster.claims("n1", lost=()))
     assert set(cluster.world.leads_to("eip").values()) == {"n1"}
     return cluster.world.overlays["eip"].tables
 
 
 def fail_over(routing: Local, cluster: Cluster, after_seconds: float = 5) -> None:
-    routing.hear(cluster.stands_by("n1"), after_seconds=after_seconds)
-    routing.hear(cluster.claims("n2", lost=()))
+    routing.deliver(cluster.stands_by("n1"), after_seconds=after_seconds)
+    routing.deliver(cluster.claims("n2", lost=()))
 
 
 def build_reconciler(cluster: Cluster, routing: Local) -> Reconciler:
-    routing.arbiter = replace(routing.arbiter, notifier=Heard())
+    routing.arbiter = replace(routing.arbiter, notifier=RecordingNotifier())
     providers = routing.arbiter.providers
     assert isinstance(providers, Providers)
     return Reconciler(
         arbiter=routing.arbiter,
-        ec2=OnlyOne(routing.ec2, cluster.id, providers),
-        fleet_store=Forgetful(routing.dynamodb, cluster.table_name),
+        ec2=SingleClusterEc2(routing.ec2, cluster.id, providers),
+        fleet_store=IsolatedFleetStore(routing.dynamodb, cluster.table_name),
         gauges=lambda _: None,
     )
 
@@ -123,7 +128,7 @@ def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
 ) -> None:
     """The holder's last report is still a recent claim when the old agent moves the routes."""
     settle(routing, overlay_cluster)
-    routing.hear(
+    routing.deliver(
         replace(overlay_cluster.report("n1", state="started"), **report_changes), after_seconds=60
     )
     move_routes_as_old_agent(ec2, overlay_cluster, "n2")
@@ -139,7 +144,9 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
     fail_over(routing, overlay_cluster)
     assert overlay_cluster.address.phase is Phase.MOVING
     for node, state in (("n2", "started"), ("n1", "stopped")):
-        routing.hear(replace(overlay_cluster.report(node, state=state), left=True), after_seconds=5)
+        routing.deliver(
+            replace(overlay_cluster.report(node, state=state), left=True), after_seconds=5
+        )
     move_routes_as_old_agent(ec2, overlay_cluster, "n1")
     routing.wait(3600)
     build_reconciler(overlay_cluster, routing).run()
@@ -170,9 +177,9 @@ def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
     address = overlay_cluster.address
     assert (address.phase, address.denied_term) != (Phase.MOVING, address.term)
     # Pacemaker fails back to n1. All routes still point to n1, so no route has to change.
-    routing.hear(overlay_cluster.stands_by("n2"), after_seconds=5)
+    routing.deliver(overlay_cluster.stands_by("n2"), after_seconds=5)
     for _ in range(6):
-        routing.hear(overlay_cluster.claims("n1", lost=()), after_seconds=5)
+        routing.deliver(overlay_cluster.claims("n1", lost=()), after_seconds=5)
     assert (overlay_cluster.holder, overlay_cluster.address.phase) == ("n1", Phase.SETTLED)
 
 
@@ -186,26 +193,28 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
         awaiting = ("eip", "vip") if report.awaiting else ()
         return replace(report, resources={"eip": state, "vip": state}, awaiting=awaiting)
 
-    routing.hear(with_both_resources(cluster.stands_by("n2")))
-    routing.hear(with_both_resources(cluster.claims("n1", lost=())))
+    routing.deliver(with_both_resources(cluster.stands_by("n2")))
+    routing.deliver(with_both_resources(cluster.claims("n1", lost=())))
     assert set(cluster.world.leads_to("vip").values()) == {"n1"}
     moving_routes(aws, routing, ROUTES="false")
-    routing.hear(with_both_resources(cluster.stands_by("n1")), after_seconds=20)
-    routing.hear(with_both_resources(cluster.claims("n2", lost=())))
+    routing.deliver(with_both_resources(cluster.stands_by("n1")), after_seconds=20)
+    routing.deliver(with_both_resources(cluster.claims("n2", lost=())))
     assert cluster.world.holder("eip") == "n2"
-    assert "EnableOverlayIps is not true in this stack" in str(routing.told)
+    assert "EnableOverlayIps is not true in this stack" in str(routing.telemetry)
 
 
 def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     moving_routes(aws, local, denied_role(aws))
-    local.hear(cluster.claims("n1", lost=()))
+    local.deliver(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
     reconciler = build_reconciler(cluster, local)
     local.wait(60)
     assert reconciler.run()["clusters"] == 1
-    assert "Tag scan failed for an address kind kind=route error=AccessDenied" in str(local.told)
+    assert "Tag scan failed for an address kind kind=route error=AccessDenied" in str(
+        local.telemetry
+    )
 
 
 def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
@@ -216,8 +225,8 @@ def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
     reconciler = build_reconciler(overlay_cluster, routing)
     writable(reconciler.fleet_store).save_cluster_ids(frozenset({overlay_cluster.id}))
     routing.wait(90)
-    routing.hear(overlay_cluster.stands_by("n1", state="started"))
-    routing.hear(overlay_cluster.stands_by("n2"))
+    routing.deliver(overlay_cluster.stands_by("n1", state="started"))
+    routing.deliver(overlay_cluster.stands_by("n2"))
     reconciler.run()
     last_check = reconciler.fleet_store.read_last_check(overlay_cluster.id)
     finding = last_check.ec2["eip"]
@@ -240,14 +249,14 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
         resources = dict.fromkeys(vips, report.resources["eip"])
         return replace(report, resources=resources, awaiting=awaiting)
 
-    routing.hear(with_all_resources(cluster.stands_by("n2")))
-    routing.hear(with_all_resources(cluster.claims("n1", lost=())))
+    routing.deliver(with_all_resources(cluster.stands_by("n2")))
+    routing.deliver(with_all_resources(cluster.claims("n1", lost=())))
     for name, ip in vips.items():
         for table in cluster.world.overlays[name].tables:
             ec2.delete_route(RouteTableId=table, DestinationCidrBlock=f"{ip}/32")
     running_report = cluster.report("n1", state="started", for_ms=600_000, public_ips=())
     routing.wait(90)
-    routing.hear(with_all_resources(running_report))
+    routing.deliver(with_all_resources(running_report))
     build_reconciler(cluster, routing).run()
     for name in vips:
         assert set(cluster.world.leads_to(name).values()) == {"n1"}, name

@@ -13,7 +13,7 @@ from eip_arbiter.aws import codec as state_item
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.codec import Codec
 from eip_contract import state as keys
-from support.local_reconciler import Watched
+from support.local_reconciler import LocalReconciler
 
 STATE_ITEM = Path(__file__).with_name("item-0.2.json").read_text()
 Document = dict[str, Any]
@@ -43,14 +43,14 @@ NEWER_DOCUMENTS: dict[str, Callable[[Document], object]] = {
 
 @pytest.mark.parametrize("change", NEWER_DOCUMENTS)
 def test_check_still_alerts_when_its_item_is_from_a_newer_version(
-    watched: Watched, change: str
+    watched: LocalReconciler, change: str
 ) -> None:
     cluster, dynamodb = watched.cluster, watched.local.dynamodb
     for _ in range(3):
         watched.local.wait(55)
-        watched.local.hear(cluster.runs("n1"))  # n2 has stopped reporting
-        watched.look(5)
-    assert watched.heard.kinds == ["Problem Opened"]
+        watched.local.deliver(cluster.runs("n1"))  # n2 has stopped reporting
+        watched.run_once(5)
+    assert watched.notifier.kinds == ["Problem Opened"]
     item = cluster.table()[f"cluster#{cluster.id}", "watch"]
     document = json.loads(item["found"]["S"])
     NEWER_DOCUMENTS[change](document)
@@ -58,13 +58,13 @@ def test_check_still_alerts_when_its_item_is_from_a_newer_version(
         TableName=cluster.table_name, Item={**item, "found": {"S": json.dumps(document)}}
     )
 
-    watched.local.hear(cluster.runs("n1"))
-    assert watched.look(1) == {"clusters": 1, "not_ready": 1}
-    watched.calm()
-    assert watched.look(1) == {"clusters": 1, "not_ready": 0}
-    assert watched.heard.kinds[-1] == "Problem Resolved"
+    watched.local.deliver(cluster.runs("n1"))
+    assert watched.run_once(1) == {"clusters": 1, "not_ready": 1}
+    watched.send_heartbeats()
+    assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
+    assert watched.notifier.kinds[-1] == "Problem Resolved"
     if change.startswith(("new key", "new top-level key")):
-        assert watched.heard.kinds.count("Problem Opened") == 1, "the open alert was remembered"
+        assert watched.notifier.kinds.count("Problem Opened") == 1, "the open alert was remembered"
 
 
 def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() -> None:

@@ -220,8 +220,8 @@ class TestR070Silent:
             (22_900, {"silent_ms": 24_000}, "R999"),
             (23_100, {"silent_ms": 24_000}, "R070"),
             # The report's timestamp is within a second of the move, so it may predate the move.
-            (5_000, {"silent_ms": 4_100, "said_ago_ms": 4_100}, "R999"),
-            (5_000, {"silent_ms": 3_100, "said_ago_ms": 3_900}, "R070"),
+            (5_000, {"silent_ms": 4_100, "sent_ago_ms": 4_100}, "R999"),
+            (5_000, {"silent_ms": 3_100, "sent_ago_ms": 3_900}, "R070"),
             (5_000, {"silent_ms": 3_100, "state": "started", "for_ms": 1_000}, "R070"),
             (5_000, {"silent_ms": 3_100, "state": "started", "for_ms": 9_000}, "R072"),
         ],
@@ -233,7 +233,7 @@ class TestR070Silent:
         at = address(changed_at_ms=NOW - since_ms)
         report = {"state": "starting", "for_ms": 9_000, "next_report_within_ms": 1_000, **changes}
         ago_ms = report.pop("silent_ms")
-        delay_ms = report.pop("said_ago_ms", max(since_ms, ago_ms)) - ago_ms
+        delay_ms = report.pop("sent_ago_ms", max(since_ms, ago_ms)) - ago_ms
         holder = node(1, last_report(1, ago_ms=ago_ms, delay_ms=delay_ms, **report))
         claimant = claiming(alarm_ms=since_ms - 100)
         assert decided(snapshot(holder, claimant, at=at)).rule == rule

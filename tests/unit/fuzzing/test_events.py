@@ -135,15 +135,15 @@ def test_event_never_raises_affects_another_cluster_or_changes_state_when_reject
     region = Region()
     for event, wait_ms in events:
         region.now_ms += wait_ms
-        region.told.said.clear()
+        region.telemetry.records.clear()
         before, call_count = region.state(), len(region.ec2.asked)
         region.handle(event)
         after = region.state()
-        rejected = region.told.of("rejected")
+        rejected = region.telemetry.of("rejected")
         if rejected:
             assert after == before, event
             assert len(region.ec2.asked) == call_count
-            assert all(text.isprintable() for _, _, text in region.told.said)
+            assert all(text.isprintable() for _, _, text in region.telemetry.records)
         for cluster_id, instances in OF_CLUSTER.items():
             if get_sender(event) not in instances:
                 assert after[cluster_id] == before[cluster_id], event
@@ -160,11 +160,11 @@ def test_schema_valid_report_from_tagged_node_is_accepted(detail: dict[str, Any]
     region = Region()
     instance = OF_CLUSTER["web"][1]
     detail |= {"cluster_id": "web", "instance_id": instance, "incarnation": 7}
-    region.told.said.clear()
+    region.telemetry.records.clear()
     region.handle(envelope(instance, detail))
-    if region.told.of("rejected"):
+    if region.telemetry.of("rejected"):
         # The parser adds one rule to the schema: `awaiting` may name only reported resources.
-        assert set(detail["awaiting"]) - set(detail["resources"]), region.told
+        assert set(detail["awaiting"]) - set(detail["resources"]), region.telemetry
         return
     cluster_state = region.store.read("web")
     assert cluster_state is not None
@@ -184,4 +184,4 @@ def test_report_flood_is_rate_limited_before_it_reaches_the_table() -> None:
     report = cluster_state.nodes[flooder].report
     assert report is not None
     assert report.seq == events[int(BUCKET_CAPACITY) - 1]["detail"]["seq"]
-    assert region.told.of("rejected") == ["rate_limited"]
+    assert region.telemetry.of("rejected") == ["rate_limited"]

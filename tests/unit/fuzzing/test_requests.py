@@ -84,7 +84,7 @@ def test_request_never_raises_or_changes_another_cluster(payloads: list[Any]) ->
     for payload in payloads:
         region.now_ms += 1_000
         before, call_count = region.state(), len(region.ec2.asked)
-        response = region.operate(payload)
+        response = region.call_api(payload)
         after = region.state()
         json.dumps(response)
         assert response["outcome"], payload

@@ -33,7 +33,7 @@ from support.builders import (
 )
 from support.fake_fleet import Clusters
 
-JUDGE = HealthChecker(POLICY, lambda: NOW)
+CHECKER = HealthChecker(POLICY, lambda: NOW)
 BANNED: dict[str, Any] = {
     "could_run": False,
     "next_node": "",
@@ -88,7 +88,7 @@ def of(
     """
     floating_ip = address(**{"changed_at_ms": NOW - 600_000, **(at or {})})
     state = replace(snapshot(*(nodes or (n1(), n2())), at=floating_ip), **changes)
-    return JUDGE.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
+    return CHECKER.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
 
 
 def causes(cluster: ClusterHealth) -> list[str]:
@@ -399,7 +399,7 @@ def test_fleet_is_sorted_worst_first_and_paused_cluster_ranks_below_real_faults(
         build_record("d-down", DOWN["IP disabled"][0]),
         corrupt,
     )
-    fleet = JUDGE.check_fleet(Clusters({record.cluster_id: record for record in records}))
+    fleet = CHECKER.check_fleet(Clusters({record.cluster_id: record for record in records}))
     assert [c.cluster_id[0] for c in fleet.clusters] == [*"decba"]
     assert fleet.clusters[1].message.startswith("The state of e-odd cannot be read. Reason: Type")
 

@@ -31,7 +31,7 @@ from simulation.memory_store import MemoryStore
 from support.builders import NOW, POLICY, node_report
 from support.fake_notifier import Silent
 from support.fake_region import CONTEXT, FakeEc2
-from support.fake_telemetry import Told
+from support.fake_telemetry import FakeTelemetry
 from support.noise import VARIANTS, Noise, strip_text
 
 REQUEST_ID = "switchover-0"
@@ -58,7 +58,13 @@ class FakeStack:
     def __init__(self, steps: Sequence[Step], noise: Noise | None) -> None:
         self.now_ms, self.store, self.ec2 = NOW, MemoryStore(), DryRunFakeEc2()
         self.arbiter = Arbiter(
-            self.store, self.ec2.providers, self.ec2, Told(), POLICY, lambda: self.now_ms, Silent()
+            self.store,
+            self.ec2.providers,
+            self.ec2,
+            FakeTelemetry(),
+            POLICY,
+            lambda: self.now_ms,
+            Silent(),
         )
         self._dependencies = Dependencies(self.arbiter, self, self.ec2, sleep=self._run_next_step)
         self.exchanges: list[Any] = []

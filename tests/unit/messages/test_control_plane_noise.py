@@ -30,7 +30,7 @@ from support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from support.noise import VARIANTS, Noise, rebuild, strip_text
 from unit.decision import test_quorum_device as votes_examples
 from unit.health import test_problems as problem_examples
-from unit.health.test_problems import JUDGE, LOST_N1, n1, n2
+from unit.health.test_problems import CHECKER, LOST_N1, n1, n2
 from unit.rules.reading import corpus
 
 CODES = (None, *ReasonCode)
@@ -171,7 +171,7 @@ def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
 def compute_problems() -> dict[str, Any]:
     results = {}
     for name, state, last_check in (*list_example_clusters(), *list_reason_clusters()):
-        cluster = JUDGE.check_cluster(rebuild(state), last_check)
+        cluster = CHECKER.check_cluster(rebuild(state), last_check)
         commands = tuple(problem.command for problem in cluster.problems)
         results[name] = commands, strip_text(cluster.problems), strip_text(format_summary(cluster))
     return results
@@ -186,7 +186,7 @@ def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
 def compute_alerts() -> dict[str, Any]:
     """Open the alerts of each example cluster, store them, and switch to each other example."""
     clusters = {
-        name: JUDGE.check_cluster(rebuild(state), last_check)
+        name: CHECKER.check_cluster(rebuild(state), last_check)
         for name, state, last_check in list_example_clusters()
     }
     results = {}

@@ -16,7 +16,14 @@ from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
 from support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, snapshot, standing_by
-from support.random_problems import IN_A_PAUSE, KINDS, Said, by_minute, drawn, wrong
+from support.random_problems import (
+    IN_A_PAUSE,
+    KINDS,
+    Said,
+    by_minute,
+    generate_problems,
+    list_paging_errors,
+)
 
 DOWN, NODE = "web/eip/down", f"web/{N2}/node"
 
@@ -71,7 +78,7 @@ def test_each_random_problem_in_forty_clusters_opens_and_resolves_one_alert() ->
         round(1_440 * float(os.environ.get("DAYS", "0.5"))),
         [f"c{n}" for n in range(40)],
     )
-    problems, pages = drawn(names, minutes, seed=1, most_gap=120), []
+    problems, pages = generate_problems(names, minutes, seed=1, most_gap=120), []
     schedule = by_minute(problems)
     for name in names:
         cluster = MonitoredCluster(name)
@@ -85,7 +92,7 @@ def test_each_random_problem_in_forty_clusters_opens_and_resolves_one_alert() ->
             )
     print(f"{len(problems)} problems, {len(pages) // 2} alerts")  # noqa: T201 - for `-rP`
     assert {problem.kind for problem in problems} == KINDS.keys()
-    assert wrong(problems, pages) == []
+    assert list_paging_errors(problems, pages) == []
 
 
 def test_standby_node_that_dies_stops_and_boots_causes_one_alert() -> None:

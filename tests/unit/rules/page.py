@@ -64,7 +64,8 @@ def _format_match(scenario: Scenario) -> str:
 def _format_near_miss(scenario: Scenario) -> str:
     fact = scenario.but[0]
     return (
-        f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: {scenario.description}  \n"
+        f"- **{scenario.name}** is `{scenario.like}` with another `{fact}`: "
+        f"{scenario.description}  \n"
         f"  {scenario.expected.rule}: {_format_message(scenario)}"
     )
 
