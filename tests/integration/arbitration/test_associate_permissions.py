@@ -87,7 +87,8 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
 def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.times, cluster.aws.guesses.dry_runs_are_slow = Times((2.5,)), True
-    assert "did not answer" not in cluster.call_api("doctor")["message"]
+    checks = cluster.call_api("doctor")["checks"]
+    assert [check for check in checks if check["check"] == "ec2" and not check["ok"]] == []
 
 
 class FakeEc2:
