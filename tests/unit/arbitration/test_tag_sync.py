@@ -182,3 +182,16 @@ def test_ungranted_address_is_kept_when_its_new_tags_conflict_with_a_granted_add
     plan = plan_sync(before, tagged)
     assert plan.addresses == before.addresses
     assert len(plan.tag_errors) == 2
+
+
+def test_ungranted_address_is_kept_when_its_new_index_belongs_to_a_blocked_address() -> None:
+    before = state(tag("web", 1, 0), tag("api", 2, 1), entry("db", 3, 2))
+    plan = plan_sync(before, (tag("web", 1, 1), tag("api", 2, 2), tag("db", 3, 0)))
+    assert (plan.addresses, plan.changes) == (before.addresses, ())
+    assert len(plan.tag_errors) == 3
+
+
+def test_ungranted_address_is_kept_when_its_new_name_belongs_to_an_invalidly_tagged_one() -> None:
+    before = state(tag("eip", 1), tag("vip", 2, 1))
+    invalid = replace(tag("vip", 2, 1), tag_errors="the index is not a number")
+    assert plan_sync(before, (tag("vip", 1), invalid)).addresses == before.addresses

@@ -493,7 +493,10 @@ class SyncPlan:
 
 
 def plan_sync(
-    state: ClusterState, tagged: tuple[Address, ...], elsewhere: Collection[str] = ()
+    state: ClusterState,
+    tagged: tuple[Address, ...],
+    elsewhere: Collection[str] = (),
+    locked: Collection[str] = (),
 ) -> SyncPlan:
     """Return the floating IPs that the cluster has after its tags are applied.
 
@@ -505,6 +508,7 @@ def plan_sync(
         state: The stored cluster.
         tagged: All floating IPs that are tagged for the cluster.
         elsewhere: The allocation IDs that are tagged for other clusters.
+        locked: The IPs that keep their resource name and index even if they were never granted.
 
     Raises:
         ReportRejected: With reason `ambiguous_address` if two tagged IPs have the same resource
@@ -520,7 +524,7 @@ def plan_sync(
         stored = _find_stored(state, tag, tagged_ids)
         if stored is None:
             additions.append(tag)
-        elif stored.rule or not _list_mismatches(stored, tag) or _is_taken(state, tag):
+        elif stored.rule or tag.ip in locked or not _list_mismatches(stored, tag):
             _update_address(plan, stored, tag)
         else:
             # The IP was never granted, so no node depends on it. Replace it with the tagged IP.
@@ -531,14 +535,11 @@ def plan_sync(
         del plan.addresses[address.resource]
     for tag in additions:
         _add_address(plan, state, tag, tagged_ids)
+        was_added = any(ip.allocation_id == tag.allocation_id for ip in plan.addresses.values())
+        if not was_added and _find_stored(state, tag, tagged_ids):
+            # The IP's new name or index is in use. Start over and keep the IP as it is stored.
+            return plan_sync(state, tagged, elsewhere, {*locked, tag.ip})
     return plan
-
-
-def _is_taken(state: ClusterState, tag: Address) -> bool:
-    """Return True if an IP that has been granted uses the tagged resource name or index."""
-    granted = [address for address in state.addresses.values() if address.rule]
-    indexes = {address.private_ip_index for address in granted} - {None}
-    return tag.private_ip_index in indexes or any(a.resource == tag.resource for a in granted)
 
 
 def _find_stored(state: ClusterState, tag: Address, tagged_ids: Collection[str]) -> Address | None:
